@@ -270,6 +270,8 @@ const ERROR_REASONS = [
   "unknownRecordType",
   /** The connection failed in a way that suggests that only one side speaks TLS. */
   "maybeTls",
+  /** The shard was split, and does not forward the request. Its keyspace has other shards for its slots. */
+  "wasSplit",
 ] as const;
 
 /** Tells apart errors of one code that code must treat differently. @internal */

@@ -18,7 +18,7 @@ export function diskPort(
   shardId: ShardId,
   machine: MachineFile,
   logger: Logger,
-): Pick<ReplicaPort, "disk" | "propose"> {
+): Pick<ReplicaPort, "disk" | "propose" | "compact"> {
   const { diskRoom } = host;
   const session = host.getNoOPSession(shardId);
   const hasFreePages = (): boolean => machine.hasFreePages === true;
@@ -33,6 +33,8 @@ export function diskPort(
   }
   return {
     disk,
+    // A request that fails is made again at the next start of the replica.
+    compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
     propose(entry, timeoutMs, settled, onlyDeletes = false) {
       const usesReserve = onlyDeletes || disk.lacksRoom();
       if (usesReserve && !onlyDeletes && !addsNothing(entry))

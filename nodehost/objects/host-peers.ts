@@ -10,6 +10,7 @@ import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { ObjectPeers } from "./run/replica-port.js";
 
 interface OwnHost {
@@ -43,6 +44,20 @@ export class HostPeers implements ObjectPeers {
   call(call: ObjectCall, options: ClientCallOptions): Promise<ObjectAnswer> {
     if (this.#connection !== undefined) return this.#connection.shards.callObject(call, options);
     return this.connection().then(({ shards }) => shards.callObject(call, options));
+  }
+
+  successorOf(from: ShardId, key: string): ShardId | undefined {
+    const target = this.#connection?.slots.locate(from, key);
+    return target === from ? undefined : target;
+  }
+
+  watch(shardId: ShardId, query: Uint8Array, options: ClientCallOptions): AsyncIterable<WatchedValue<unknown>> {
+    if (this.#connection !== undefined) return this.#connection.shards.watch(shardId, query, options);
+    return this.#watchLater(shardId, query, options);
+  }
+
+  async *#watchLater(shardId: ShardId, query: Uint8Array, options: ClientCallOptions) {
+    yield* (await this.connection()).shards.watch(shardId, query, options);
   }
 
   connection(): Promise<Connection> {

@@ -27,6 +27,7 @@ import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-
 import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
+import { isHeldBack, keyOfOperation } from "./admin/frozen-operations.js";
 import { type Operated, runOperation } from "./admin/shard-operations.js";
 import { foundPage, type HasExpired, keyPage, unknownMember } from "./data-reads.js";
 import { InsideCalls } from "./effects/inside-calls.js";
@@ -44,12 +45,14 @@ import { Executor, type MethodCall, removedError } from "./run/executor.js";
 import { expiredText } from "./run/expiry-gate.js";
 import { type Method, publicNames } from "./run/method.js";
 import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
-import { commit, type ReplicaPort, shardTime } from "./run/replica-port.js";
+import { commit, frozenError, type ReplicaPort, shardTime, splitError } from "./run/replica-port.js";
 import { RowDraft } from "./run/row-draft.js";
 import { RunnerElection } from "./run/runner-election.js";
+import { SplitCalls } from "./split-calls.js";
 import type { ObjectName } from "./state/expiry.js";
 import type { ShardMachine } from "./state/machine.js";
 import { AnswerKind, encodeEntry, resultOf } from "./state/outcome.js";
+import { isRetired } from "./state/split.js";
 import { isEffect } from "./state/task.js";
 import { isMessage } from "./state/task-store.js";
 import { Courier } from "./tasks/courier.js";
@@ -64,6 +67,8 @@ const NO_ARGUMENTS = encodeValue([], "arguments");
 
 type Call = Omit<MethodCall, "shardId">;
 type Called = Pick<Call, "type" | "key" | "origin">;
+
+type OnUnknown = (position: number, error: UnknownMethod) => void;
 
 /** A call that may run, unless the state refuses it. */
 interface Admission {
@@ -110,6 +115,7 @@ export class ObjectReplica {
   readonly #crashGuard: CrashGuard;
   readonly #maintenance: Maintenance;
   readonly #effects: EffectRunner;
+  readonly #splitCalls: SplitCalls;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
   readonly #counters: MethodCounters;
@@ -120,6 +126,7 @@ export class ObjectReplica {
     this.#application = application;
     this.#rights = new Rights(application);
     this.shardId = replica.shardId;
+    this.#splitCalls = new SplitCalls(replica);
     this.#counters = new MethodCounters(application.countsKeys);
     this.#election = new RunnerElection(replica, () => {
       this.#scheduler.job.wake();
@@ -185,7 +192,7 @@ export class ObjectReplica {
       callInside: (message, { shardId, id }, options) => this.#callObject({ shardId, id, ...message }, options, true),
     };
     this.#listen(onClosed);
-    this.review();
+    this.#reviewSplit();
   }
 
   #listen(onClosed: () => void): void {
@@ -207,6 +214,11 @@ export class ObjectReplica {
       onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
       onMaintenanceDue: () => this.#maintenance.job.wake(),
       onVersions: () => this.review(),
+      onSplit: () => {
+        this.#effects.onSplit();
+        this.#scheduler.job.wake();
+        this.#reviewSplit();
+      },
       onRestored: () => this.#readAgain(),
       onClosed: () => {
         this.close("DL_ERR_SHARD_CLOSED");
@@ -219,7 +231,8 @@ export class ObjectReplica {
     this.#scheduler.reset();
     this.#courier.reset();
     this.#effects.reset();
-    this.review();
+    this.#effects.job.wake();
+    this.#reviewSplit();
   }
 
   /** Call it when the definitions were replaced. Tasks that waited for other code run now. */
@@ -234,18 +247,43 @@ export class ObjectReplica {
     this.#election.review();
   }
 
+  #reviewSplit(): void {
+    const replica = this.#replica;
+    this.#splitCalls.review();
+    // The first question connects the host to the registry, which names the keyspace of a parent only until the split.
+    if (replica.machine.isFrozen) replica.peers.shardOf(this.shardId, "");
+    // The last snapshot and the log still have the objects, and too few entries will come to replace them.
+    if (isRetired(replica.machine)) replica.env.timers.soon(() => replica.compact?.());
+    this.review();
+  }
+
   /** Throws or rejects with an OpError. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+    const { machine } = this.#replica;
+    if (machine.isFrozen && (!isOperationCall(call) || isHeldBack(call.name, machine)))
+      return this.#callFrozen(call, options);
     return isOperationCall(call) ? runOperation(this.#operated, call, options) : this.#callObject(call, options, false);
+  }
+
+  async #callFrozen(call: ObjectCall, given: CallOptions): Promise<ObjectAnswer> {
+    const options = await this.#splitCalls.wait(given);
+    if (!isRetired(this.#replica.machine)) return await this.call(call, options);
+    const key = isOperationCall(call) ? keyOfOperation(call) : call.key;
+    if (key === undefined) throw splitError(this.shardId);
+    return await this.#splitCalls.forward(call, key, options);
   }
 
   /**
    * Like `call` for each, without a promise for each. The commands share one check of the runner, and the queries one
    * read point. `onUnknown` must end the calls of methods that this module lacks.
    */
-  callAll(batch: CallBatch, onUnknown: (position: number, error: UnknownMethod) => void): void {
-    const { calls, timeoutMs } = batch;
+  callAll(batch: CallBatch, onUnknown: OnUnknown, timeoutMs = batch.timeoutMs): void {
+    const { calls } = batch;
     const options = timeoutMs === undefined ? {} : { timeoutMs };
+    if (this.#replica.machine.isFrozen) {
+      void this.#callAllFrozen(batch, onUnknown, options);
+      return;
+    }
     const { objects } = this.#replica.machine.data.tables;
     const admitted: Admitted = { batch, options, admissions: [], commands: [], queries: [] };
     for (const call of calls) {
@@ -263,6 +301,27 @@ export class ObjectReplica {
       }
     }
     this.#runAll(admitted);
+  }
+
+  /** Never rejects. */
+  async #callAllFrozen(batch: CallBatch, onUnknown: OnUnknown, given: CallOptions): Promise<void> {
+    let options: CallOptions;
+    try {
+      options = await this.#splitCalls.wait(given, batch.calls.length);
+    } catch (error) {
+      return failAll(batch, [...batch.calls.keys()], error);
+    }
+    if (!isRetired(this.#replica.machine)) return this.callAll(batch, onUnknown, options.timeoutMs);
+    for (const [position, call] of batch.calls.entries()) {
+      // Nobody has checked a role for it, and the child would take it for an operation of this host.
+      if (isOperationCall(call)) onUnknown(position, this.#unknownType(call.type, call.name));
+      else {
+        this.#splitCalls.forward(call, call.key, options).then(
+          (answer) => batch.answer(position, answer),
+          (error: unknown) => batch.fail(position, error),
+        );
+      }
+    }
   }
 
   #runWhenWarm(cold: Promise<void>, admitted: Admitted, position: number): void {
@@ -389,7 +448,10 @@ export class ObjectReplica {
 
   list({ type, after, limit, caller }: ObjectListing, options: CallOptions): Promise<readonly string[]> {
     this.admitListing(type, caller);
-    return this.#keys(type, after, Math.min(limit, LIMITS.objectListMax), options);
+    return this.#splitCalls.wait(options).then((left) => {
+      if (isRetired(this.#replica.machine)) throw splitError(this.shardId);
+      return this.#keys(type, after, Math.min(limit, LIMITS.objectListMax), left);
+    });
   }
 
   /** Throws unless the caller may learn the keys of a type. */
@@ -423,6 +485,13 @@ export class ObjectReplica {
   ): AsyncIterable<WatchedValue<unknown>> {
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
+    if (!this.#replica.machine.isFrozen) return this.#watchHere(call, options);
+    if (isOperationCall(call) && call.name !== "follow") throw this.#unknownType(call.type, call.name);
+    const key = isOperationCall(call) ? OPERATIONS.follow.parse(call.args).key : call.key;
+    return this.#splitCalls.watch(call, key, options, (left) => this.#watchHere(call, left));
+  }
+
+  #watchHere(call: Call, options: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>> {
     if (isOperationCall(call) && call.name === "follow") {
       const followed = OPERATIONS.follow.parse(call.args);
       const read = this.#perDefinition(followed.type, () => this.#admitReader(followed, call));
@@ -456,6 +525,10 @@ export class ObjectReplica {
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
+      // The reader opens the watch again, at the child if it knows that. A value from after the freeze would have an
+      // index that the child has not reached.
+      if (isRetired(machine)) throw frozenError();
+      if (machine.isFrozen) return UNCHANGED;
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
       // The end of its expiry is a change of the state, after which this runs again.
@@ -505,6 +578,7 @@ export class ObjectReplica {
     this.#effects.close();
     this.#expirer.reset();
     this.#expiryWaits.close(code);
+    this.#splitCalls.close(code);
     this.#executor.close(code);
   }
 
@@ -562,10 +636,14 @@ export class ObjectReplica {
   }
 
   #definition(type: string, name?: string): ObjectDefinition {
-    const { definitions } = this.#replica.machine;
-    const definition = definitions.get(type);
+    const definition = this.#replica.machine.definitions.get(type);
     if (definition !== undefined) return definition;
-    throw new UnknownMethod(
+    throw this.#unknownType(type, name);
+  }
+
+  #unknownType(type: string, name: string | undefined): UnknownMethod {
+    const { definitions } = this.#replica.machine;
+    return new UnknownMethod(
       `${PHRASES.unknownType(type)}, expected ${[...definitions.keys()].join(" or ")}`,
       type,
       name,
@@ -641,6 +719,8 @@ export class ObjectReplica {
 
   #readNow<T>(read: (machine: ShardMachine) => T): T {
     this.#replica.checkReadable();
+    // A child may have taken commands since the freeze.
+    if (this.#replica.machine.isFrozen) throw frozenError();
     const answer = read(this.#replica.machine);
     // The application may have caught the error of a damaged row.
     this.#replica.machine.checkSound();

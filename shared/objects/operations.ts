@@ -19,6 +19,14 @@ import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./mes
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
 import { type ObjectAnswer, OPERATION_TYPE } from "./port.js";
+import {
+  type Freezing,
+  type InheritedAttempts,
+  type RetireOrder,
+  retireOrderOf,
+  type SplitOrder,
+  splitOrderOf,
+} from "./split.js";
 import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
 
 /**
@@ -211,6 +219,8 @@ export interface ObjectShardStatus {
   readonly effects?: number;
   /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */
   readonly isPaused?: true;
+  /** Set while a split keeps the shard from taking calls. */
+  readonly isFrozen?: true;
   /** The highest version that has written a state, by type. */
   readonly written: Readonly<Record<string, number>>;
   /** Number of objects that are refused because a newer version than the hosts' wrote them, by type. Absent if none. */
@@ -442,7 +452,7 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   /** The role that the caller needs. Only an operation that passes `authorize` or tells nothing may have role data. */
   readonly role: "data" | "operate" | "admin";
   /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
-  readonly level?: 3;
+  readonly level?: 3 | 4;
   /** A web server may send it in the name of a user. It must pass `authorize`. */
   readonly isOpenToBrowsers?: true;
   /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
@@ -495,6 +505,8 @@ export const OPERATIONS = {
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** An entry with messages of another shard. */
   deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
+  /** An entry with the claims and reports of attempts that began in a shard from which this one was split. */
+  attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
   /** Lists keys even if the module lacks the type. An empty page is the last. */
@@ -598,6 +610,13 @@ export const OPERATIONS = {
   release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
   /** Ends the pause of a copy from a backup. */
   resume: operation<undefined, undefined>({ role: "admin", level: 3, parse: () => undefined }),
+
+  /** The three orders of a split (split.ts). Repeat this one until it tells the sealed index. */
+  freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
+  /** Opens a child, or the parent of an aborted split. A `freeze` of this split that arrives later does nothing. */
+  thaw: operation<SplitOrder, undefined>({ role: "admin", level: 4, parse: fields(splitOrderOf) }),
+  /** Drops the objects of a sealed shard, which then forwards their calls. */
+  retire: operation<RetireOrder, undefined>({ role: "admin", level: 4, parse: fields(retireOrderOf) }),
 } as const;
 
 export type OperationName = keyof typeof OPERATIONS;

@@ -16,6 +16,8 @@ const USED_UP = "unknown: attempts";
 const CANCELED = "unknown: canceled";
 /** Time for the host of an attempt to apply an entry that is committed. */
 const APPLY_MS = 200;
+/** An attempt from before a split learns of its end with a heartbeat, once its replica is retired. */
+const INHERITED_MS = 2_500;
 
 /** The notes about one effect. */
 export interface Effect {
@@ -68,7 +70,8 @@ function mayBeHandedBack({ end }: Run, next: Run, { incidents }: History): boole
 }
 
 function isPlanned(history: History, fromMs: number, toMs: number): boolean {
-  return incidentsBetween(history, fromMs, toMs).every(({ fault }) => ["transfer", "rollingRestart"].includes(fault));
+  const planned = ["transfer", "rollingRestart", "split"];
+  return incidentsBetween(history, fromMs, toMs).every(({ fault }) => planned.includes(fault));
 }
 
 function checkAttempts(runs: readonly Run[], attempts: number, what: string, history: History): void {
@@ -91,7 +94,10 @@ function checkAttempts(runs: readonly Run[], attempts: number, what: string, his
 }
 
 function checkCanceled({ now, arrivedMs }: Note, runs: readonly Run[], what: string, history: History): void {
-  const knownMs = arrivedMs + APPLY_MS;
+  const followsSplit = incidentsBetween(history, Math.min(now, runs.at(-1)?.beganMs ?? now), arrivedMs).some(
+    ({ fault }) => fault === "split",
+  );
+  const knownMs = arrivedMs + (followsSplit ? INHERITED_MS : APPLY_MS);
   if (!isPlanned(history, now, knownMs)) return;
   const isOver = ({ beganMs, end }: Run): boolean => (end?.atMs ?? beganMs) <= knownMs;
   assert.ok(runs.every(isOver), `an effect runs on after its cancel at ${now}: ${what}`);

@@ -9,7 +9,8 @@ import { ErrandClients, TELLERS } from "./errand-clients.js";
 import type { Situation } from "./errand-history.js";
 import { Errands, ledgerOf, type Note } from "./errands.js";
 import { type ObjectFault, ObjectFaults } from "./object-faults.js";
-import { SHARDS, SimObjects } from "./sim-objects.js";
+import { SimObjects } from "./sim-objects.js";
+import type { SimSplits } from "./sim-splits.js";
 
 const CLIENTS = 6;
 export const ROUNDS = 20;
@@ -28,28 +29,36 @@ export interface ErrandRunOptions {
   readonly rounds?: number;
   /** Drawn from the seed by default. */
   readonly faults?: readonly ObjectFault[] | undefined;
+  /** Splits shards while the clients call. */
+  readonly splits?: SimSplits;
 }
 
 export interface ErrandRunResult extends ClusterRun {
   readonly situations: ReadonlyMap<Situation, number>;
 }
 
-function faultsOf(seed: number): readonly ObjectFault[] {
+export function faultsOf(seed: number): readonly ObjectFault[] {
   // Without restarts, long attempts outlast their lease on hosts that no longer lead.
   return seed % 9 === 0 ? ["transfer"] : (MIXES[seed % MIXES.length] ?? []);
 }
 
-export async function errandRun({ seed, rounds = ROUNDS, ...options }: ErrandRunOptions): Promise<ErrandRunResult> {
+export async function errandRun({
+  seed,
+  rounds = ROUNDS,
+  splits,
+  ...options
+}: ErrandRunOptions): Promise<ErrandRunResult> {
   const faults = options.faults ?? faultsOf(seed);
   const storage = seed % 2 === 1 ? "disk" : "memory";
   const errands = new Errands();
   const objects = await SimObjects.open(seed, (process) => errands.definitionOn(process), {
     storage,
     effectsFinishMs: FINISH_MS[seed % FINISH_MS.length] ?? 0,
+    keyspace: splits?.attach,
   });
   const { world } = objects.cluster;
   const clients = new ErrandClients(objects);
-  const nemesis = new ObjectFaults(objects, SHARDS, clients);
+  const nemesis = new ObjectFaults(objects, objects.shardIds, clients);
   const situations = new Map<Situation, number>();
   const problems: string[] = [];
   try {
@@ -60,7 +69,7 @@ export async function errandRun({ seed, rounds = ROUNDS, ...options }: ErrandRun
       running = false;
     });
     const injected = nemesis.injectFirst(faults).then(() => nemesis.inject(faults, () => running));
-    await world.until(Promise.all([called, injected]), 300_000);
+    await world.until(Promise.all([called, injected, splits?.splitWhile(() => running)]), 300_000);
     await world.until(Promise.all(clients.visits));
     errands.isTroubled = false;
     if (faults.includes("crash") && world.random.int(2) === 0) await world.until(nemesis.strike("crashAll"));
@@ -71,7 +80,8 @@ export async function errandRun({ seed, rounds = ROUNDS, ...options }: ErrandRun
     }
     const count = (one: Situation): void => void situations.set(one, (situations.get(one) ?? 0) + 1);
     const stored = await world.until(readAll(objects, clients.keys));
-    const { incidents } = nemesis;
+    splits?.check();
+    const incidents = [...nemesis.incidents, ...(splits?.incidents ?? [])];
     checkErrands({ ...stored, runs: errands.runs, looks: clients.looks, incidents, nowMs: world.wallClockMs, count });
     await objects.cluster.close();
   } catch (error) {

@@ -20,7 +20,8 @@ const CATCH_UP_MS = 1_500;
 
 /** With times of day. */
 export interface Incident {
-  readonly fault: ObjectFault;
+  /** sim-splits.ts adds the splits. */
+  readonly fault: ObjectFault | "split";
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -105,7 +106,7 @@ export class ObjectFaults {
   /** The host of a leader, because that runs the commands and effects. */
   #drawTarget(): { readonly shardId: number; readonly number: number } {
     const { cluster } = this.#objects;
-    const shardId = 1 + cluster.world.random.int(this.#shards.length);
+    const shardId = this.#shards[cluster.world.random.int(this.#shards.length)] ?? 1;
     const leader = cluster.leaderNow(shardId);
     return { shardId, number: leader === -1 ? cluster.world.random.int(HOSTS.length) : leader };
   }

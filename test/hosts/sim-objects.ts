@@ -5,6 +5,7 @@ import { closeHost } from "../../deploy/cli/process/open-nodehost.js";
 import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
 import { type App, isOpError, type NodeHost, OpError } from "../../nodehost/index.js";
 import { envOf } from "../../nodehost/objects/host.js";
+import type { ObjectPeers } from "../../nodehost/objects/run/replica-port.js";
 import { DiskObjectMachine } from "../../nodehost/objects/state/disk-machine.js";
 import { ShardMachine } from "../../nodehost/objects/state/machine.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
@@ -30,7 +31,7 @@ import { SimLmdb } from "./sim-lmdb.js";
 export const SHARDS = [1, 2];
 const ATTEMPT_MS = 400;
 /** Short logs, so that replicas that were away get snapshots. */
-const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
+export const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
 const RTT_MS = 20;
 const HANDOVER_MS = 1_000;
 /** Room for a few objects, so that most are read from the disk again. */
@@ -41,6 +42,19 @@ export interface SimObjectsOptions {
   readonly storage?: ObjectStorage;
   /** How long a host that stops waits for its effects. Default: that of the product. */
   readonly effectsFinishMs?: number;
+  /** Default: `SHARDS`, for ever. */
+  readonly keyspace?: ((objects: SimObjects) => SimKeyspace) | undefined;
+}
+
+/** A keyspace that begins with `SHARDS`, and gets others (sim-splits.ts). */
+export interface SimKeyspace {
+  /** All shards that have or had slots. */
+  readonly shardIds: number[];
+  /** The shard to which a client sends this key. */
+  shardOf(key: string): number;
+  peersOf(number: number): ObjectPeers;
+  /** Starts the host's replicas of the later shards. */
+  start(number: number, app: App): Promise<void>;
 }
 
 /** A function is called at each start of a host, so that the code of an effect can know its process. */
@@ -60,6 +74,7 @@ export function shardOf(key: string): number {
 export class SimObjects {
   readonly #batches: SimBatch[] = [];
   readonly cluster: SimCluster;
+  readonly #keyspace: SimKeyspace | undefined;
   readonly #module: Module;
   readonly #options: SimObjectsOptions;
   readonly #lmdbs: readonly SimLmdb[];
@@ -72,6 +87,12 @@ export class SimObjects {
     this.#module = module;
     this.#options = options;
     this.#lmdbs = cluster.machines.map(() => new SimLmdb());
+    this.#keyspace = options.keyspace?.(this);
+  }
+
+  /** The list grows with each split. */
+  get shardIds(): readonly number[] {
+    return this.#keyspace?.shardIds ?? SHARDS;
   }
 
   static async open(seed: number, module: Module, options: SimObjectsOptions = {}): Promise<SimObjects> {
@@ -96,32 +117,37 @@ export class SimObjects {
   }
 
   /** The state machines of all running replicas of these shards. */
-  machines(shardIds = SHARDS): ShardMachine[] {
+  machines(shardIds = this.shardIds): ShardMachine[] {
     const all = this.cluster.machines.flatMap(({ host }) => shardIds.map((shardId) => host?.machineOf(shardId)));
     return all.filter((machine) => machine instanceof ShardMachine);
   }
 
   /** Calls until the outcome is certain, on one host after the other, always with the same id. */
-  async call(key: string, name: string, args: readonly unknown[] = [], first = 0): Promise<ObjectAnswer> {
+  call(key: string, name: string, args: readonly unknown[] = [], first = 0): Promise<ObjectAnswer> {
+    return this.send(this.callOf(key, name, args), first);
+  }
+
+  /** A call with a new id. */
+  callOf(key: string, name: string, args: readonly unknown[] = []): ObjectCall {
     const { world } = this.cluster;
     this.#number += 1;
     const id = { client: "client", number: this.#number, latestMs: world.wallClockMs + 300_000, confirmed: 0 };
-    const call = {
-      shardId: shardOf(key),
-      type: this.#type,
-      key,
-      name,
-      args: encodeValue(args, "arguments"),
-      id,
-    };
+    return { shardId: this.#shardOf(key), type: this.#type, key, name, args: encodeValue(args, "arguments"), id };
+  }
+
+  async send(call: ObjectCall, first = 0): Promise<ObjectAnswer> {
     return await this.#retry(first, (number) => this.#attempt(number, call));
+  }
+
+  #shardOf(key: string): number {
+    return this.#keyspace?.shardOf(key) ?? shardOf(key);
   }
 
   /** The first answer of a watch of a query without arguments. */
   watchOnce(key: string, name: string, first = 0): Promise<ObjectAnswer> {
     const query = encodeWatchQuery({ type: this.#type, key, name, args: encodeValue([], "arguments") });
     const firstOf = async (objects: AttachedObjects): Promise<ObjectAnswer | undefined> => {
-      for await (const { value, index } of objects.watch(shardOf(key), query, { timeoutMs: ATTEMPT_MS })) {
+      for await (const { value, index } of objects.watch(this.#shardOf(key), query, { timeoutMs: ATTEMPT_MS })) {
         return decodeWatchAnswer(value, index);
       }
       return undefined;
@@ -134,7 +160,7 @@ export class SimObjects {
 
   /** Injects crashes, partitions and moves of leaders until `running` is false, then ends them. */
   trouble(running: () => boolean): Promise<void> {
-    return new ObjectFaults(this, SHARDS).inject(["crash", "isolate", "transfer"], running);
+    return new ObjectFaults(this, this.shardIds).inject(["crash", "isolate", "transfer"], running);
   }
 
   /** Stops a host as its process does on SIGTERM. */
@@ -161,9 +187,9 @@ export class SimObjects {
     const isEven = (shardId: number): boolean => new Set(this.machines([shardId]).map(({ index }) => index)).size === 1;
     await this.cluster.world.when(
       "all alarms and messages have run",
-      () => this.machines().every(isIdle) && SHARDS.every(isEven),
+      () => this.machines().every(isIdle) && this.shardIds.every(isEven),
     );
-    for (const shardId of SHARDS) {
+    for (const shardId of this.shardIds) {
       const hashes = await Promise.all(this.machines([shardId]).map((machine) => machine.getHash()));
       assert.equal(new Set(hashes).size, 1, `the replicas of shard ${shardId} are equal`);
     }
@@ -179,11 +205,15 @@ export class SimObjects {
     objectCalls(host, {
       commandLimitMs: 0,
       effectsFinishMs: this.#options.effectsFinishMs,
-      peers: { shardOf: (_, key) => shardOf(key), call: (call) => this.#deliver(call) },
+      peers: this.#keyspace?.peersOf(number) ?? {
+        shardOf: (_, key) => shardOf(key),
+        call: (call) => this.deliver(call),
+      },
     });
     for (const shardId of SHARDS) {
       await host.startApp(this.cluster.members(3), false, app, { shardId, replicaId: number + 1, ...CONFIG });
     }
+    if (this.#keyspace !== undefined) await this.#keyspace.start(number, app);
   }
 
   #appOf(definition: ObjectDefinition, number: number, env: Env): App {
@@ -201,7 +231,7 @@ export class SimObjects {
   }
 
   /** A fifth of the deliveries fail for their sender, and half of these arrive much later. */
-  async #deliver(call: ObjectCall): Promise<ObjectAnswer> {
+  async deliver(call: ObjectCall): Promise<ObjectAnswer> {
     const { random } = this.cluster.world;
     const fate = random.int(10);
     if (fate > 1) return await this.#attempt(random.int(3), call);

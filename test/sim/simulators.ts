@@ -1,5 +1,5 @@
 /**
- * `npm run sim -- [core|hosts|objects|releases|system] …`: the command line of all simulators. The first word chooses one; without it,
+ * `npm run sim -- [core|hosts|objects|releases|splits|system] …`: the command line of all simulators. The first word chooses one; without it,
  * `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
@@ -7,6 +7,7 @@ const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   hosts: () => import("../hosts/main.js"),
   objects: () => import("../hosts/objects-main.js"),
   releases: () => import("../hosts/releases-main.js"),
+  splits: () => import("../hosts/splits-main.js"),
   system: () => import("../system-sim/main.js"),
 };
 

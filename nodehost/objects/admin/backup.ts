@@ -16,6 +16,7 @@ import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
 import { valueOfRow, versionOfRow } from "../state/row-version.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
+import { NEVER_SPLIT } from "../state/split.js";
 import type { Stamp } from "../state/stamp.js";
 import { baseVersionOf, bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
 import { objectOf, TaskStore } from "../state/task-store.js";
@@ -69,7 +70,7 @@ export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<Shar
   if (start !== undefined) throw new MalformedError("this is not a snapshot of objects");
 }
 
-/** The replicas that announced versions, and the backup that held the shard, belong to the original. */
+/** The replicas that announced versions, the backup that held the shard, and its splits belong to the original. */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readHead(r);
   r.end();
@@ -80,7 +81,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
   }
   const w = new ValueWriter();
   const frame = w.beginFrame();
-  writeHead(w, { ...head, received, announced: new Map(), holds: [] }).endFrame(frame);
+  writeHead(w, { ...head, received, announced: new Map(), holds: [], split: NEVER_SPLIT }).endFrame(frame);
   return w.finish();
 }
 

@@ -41,7 +41,7 @@ import { type Application, stateOf, tooOld } from "../run/application.js";
 import { alarmOf } from "../run/context.js";
 import { declarationOf, versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, demandLevel, frozenError, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { bindingOf, checkId, storedResult } from "../state/answers.js";
 import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
 import { holdEntry } from "../state/entry.js";
@@ -53,9 +53,12 @@ import { isPaused, resumeEntry } from "../state/pause.js";
 import type { Stored } from "../state/stored-object.js";
 import { awaitsVersion, isStopped, objectOf, type Task } from "../state/task-store.js";
 import type { Inbox } from "../tasks/inbox.js";
+import { takeAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
+import { isHeldBack } from "./frozen-operations.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
+import { freeze, retire, thaw } from "./split-orders.js";
 import { repairTasks } from "./task-repair.js";
 import {
   alarmFields,
@@ -114,6 +117,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   inside: { answer: (message, { callInside, call, options }) => callInside(message, call, options) },
   expire: { run: (object, { expire, options }) => expire(object, options) },
   deliver: { answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
+  attempts: { run: takeAttempts },
   status: {
     run(_, { replica, delays }) {
       const ahead = aheadMs(replica);
@@ -146,6 +150,9 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     },
   },
   resume: { run: async (_, { replica, options }) => void (await commit(replica, resumeEntry(), options.timeoutMs)) },
+  freeze: { run: freeze },
+  thaw: { run: thaw },
+  retire: { run: retire },
 };
 
 /** The types of `HANDLERS` and `OPERATIONS` make sure that the parser and the handler of a name fit each other. */
@@ -172,7 +179,8 @@ export async function runOperation(parts: Operated, call: ObjectCall, options: C
   if ("answer" in handler) return await handler.answer(argument, request);
   await replica.readPoint(options);
   replica.checkReadable();
-  if (spec.level !== undefined) await demandLevel(replica, options);
+  if (spec.level !== undefined) await demandLevel(replica, options, spec.level);
+  if (isHeldBack(call.name, replica.machine)) throw frozenError();
   return answerOf(await handler.run(argument, request), request);
 }
 
@@ -288,6 +296,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ...(timers > 0 && { timers }),
     ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(isPaused(machine) && { isPaused: true }),
+    ...(machine.isFrozen && { isFrozen: true }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
       [...announced].map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),

@@ -128,10 +128,10 @@ export class InsideCalls {
   }
 
   async #shardOf(key: string, endMs: number, signal: AbortSignal): Promise<ShardId> {
-    const { env, peers, shardId } = this.#replica;
+    const { env, peers, shardId, machine } = this.#replica;
     for (; ; await pause(env.timers, KEYSPACE_POLL_MS, signal)) {
       if (signal.aborted) throw new OpError("DL_ERR_CANCELED", "the effect was aborted", { outcome: "rejected" });
-      const target = peers.shardOf(shardId, key);
+      const target = peers.shardOf(shardId, key) ?? (machine.isFrozen ? peers.successorOf?.(shardId, key) : undefined);
       if (target !== undefined) return target;
       if (env.now() > endMs)
         throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId}`);

@@ -9,6 +9,8 @@
  *
  * A replica that is stopped on purpose hands its attempts back. One that was removed from the shard cannot write to its
  * log any more, so the runner does that for it.
+ *
+ * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
  */
 import { cut } from "../../../shared/codec/thrown.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -18,19 +20,21 @@ import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
-import { LEASE_MS } from "../run/effect-lease.js";
+import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-lease.js";
 import { readTaskError } from "../run/failures.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { newerReason } from "../run/newer-work.js";
 import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
-import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { HandBack, UnsentHandBacks } from "../run/unsent-hand-backs.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
+import { isInherited, isRetired } from "../state/split.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
 import { AWAITS_VERSION_MS, type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
+import { sendToChildren } from "../tasks/inherited-attempts.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
 import { giveUp, trackAttempt } from "./failed-attempts.js";
 import { EffectQueue, type Turns } from "./queue.js";
@@ -48,6 +52,10 @@ const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
 /** How long a stop waits for its last reports. The shard may have lost its quorum. */
 const HAND_BACK_MS = 1_500;
+/** Interval at which reports are offered to a child that is frozen. */
+const CHILD_POLL_MS = 100;
+const LOST_CONTACT = "this host has lost contact with the shard";
+const ENDED = "the effect was canceled or has ended otherwise, or its object was removed";
 const STOPS = "the host or the replica stops";
 
 interface StoppedAttempt {
@@ -62,6 +70,10 @@ export interface EffectParts extends Pick<AttemptParts, "application" | "inside"
   readonly counters: Pick<MethodCounters, "count">;
   /** Effects that are due and go before all others, because calls wait for them. */
   called(): Iterable<EffectTask>;
+}
+
+function claimOf({ task, number }: Attempt): Claim {
+  return { id: task.id, attempt: number };
 }
 
 export class EffectRunner {
@@ -151,6 +163,13 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#check(attempt);
   }
 
+  /** Call it when the shard is frozen, thawed or retired. No replica could renew its claims, so all leases begin anew. */
+  onSplit(): void {
+    this.#resign();
+    this.#renewedMs = this.#replica.env.now();
+    this.job.wake();
+  }
+
   /**
    * Call it before a planned stop. Aborts the attempts that run, and begins no more. Resolves when the shard knows how
    * all of them have ended, or after `timeoutMs` at the latest. Undefined if there is nothing to wait for.
@@ -183,7 +202,7 @@ export class EffectRunner {
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
     const items = this.#reports.flatMap(({ id, attempt, completion, handedBackBy }): HandBack[] => {
-      const task = this.#stored(id);
+      const task = isRetired(machine) ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
       const hasReturned = completion?.kind === CompletionKind.Returned;
       const mayRepeat = handedBackBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
@@ -200,10 +219,13 @@ export class EffectRunner {
       await this.#replica.readPoint(OWN_REQUEST);
       // A shard that was restored from a backup may have given the id of the task to another effect.
       const reports = items
-        .filter(([, , id, , label]) => this.#stored(id)?.label === label)
+        .filter(([, , id, , label]) => isRetired(machine) || this.#stored(id)?.label === label)
         .map(([, handedBackBy, id, attempt]) => ({ id, attempt, handedBackBy }));
-      if (reports.length > 0 && shardSupports(machine.level, "handBack"))
-        await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims: [], reports }));
+      const batch = { replicaId: machine.replicaId, claims: [], reports };
+      if (isRetired(machine)) {
+        if (!(await sendToChildren(this.#replica, batch)).isApplied) throw frozenError();
+      } else if (reports.length > 0 && shardSupports(machine.level, "handBack"))
+        await commit(this.#replica, effectsEntry(batch));
       unsent.forget(items);
     }
     this.#hasSentEarlier = true;
@@ -219,6 +241,8 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     const { unsent } = this.#host.options;
     if (unsent !== undefined && !this.#hasSentEarlier) return await this.#sendEarlier(unsent).then(() => 0);
+    if (isRetired(machine)) return await this.#stepRetired();
+    if (machine.isFrozen) return void this.#stepFrozen();
     const { isRunner } = this.#parts.election;
     this.stalls.look();
     const startMs = env.now();
@@ -228,12 +252,7 @@ export class EffectRunner {
       sleepMs = this.#serve();
     } else {
       this.#resign();
-      const lost = this.#isSilent(this.#renewedMs) ? [...this.#holding] : [];
-      for (const attempt of lost) {
-        // The other hosts may have been stopped together with this one.
-        if (this.#host.isFinishing) this.#stop(attempt);
-        else this.#drop(attempt, "this host has lost contact with the shard");
-      }
+      if (this.#isSilent(this.#renewedMs)) this.#abandonAll();
     }
     const beats = !isRunner && startMs >= this.#renewedMs + BEAT_MS;
     const claimed = beats ? [...this.#holding] : this.#unclaimed.filter((attempt) => this.#holding.has(attempt));
@@ -241,18 +260,61 @@ export class EffectRunner {
     const stall = shardSupports(machine.level, "stallReports") ? this.stalls.unannounced : undefined;
     if (claimed.length + reports.length === 0 && stall === undefined)
       return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
-    const claims = claimed.map(({ task, number }): Claim => ({ id: task.id, attempt: number }));
+    const claims = claimed.map(claimOf);
     await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports, stall }));
     if (beats) this.#renewedMs = startMs;
     if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
     if (this.#reports.length === 0) this.#onHandedBack?.();
-    for (const attempt of this.#unclaimed.splice(0)) {
-      if (!this.#holding.has(attempt)) continue;
-      if (this.#host.isFinishing && shardSupports(machine.level, "handBack")) this.#stop(attempt);
-      else attempt.begin();
-    }
+    for (const attempt of this.#unclaimed.splice(0)) this.#begin(attempt);
     return 0;
+  }
+
+  #begin(attempt: Attempt): void {
+    if (!this.#holding.has(attempt)) return;
+    if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "handBack")) this.#stop(attempt);
+    else attempt.begin();
+  }
+
+  #abandonAll(): void {
+    for (const attempt of [...this.#holding]) {
+      // The other hosts may have been stopped together with this one.
+      if (this.#host.isFinishing) this.#stop(attempt);
+      else this.#drop(attempt, LOST_CONTACT);
+    }
+  }
+
+  /** A claim that was not applied before the freeze is refused, so the machine tells which attempts may begin. */
+  #stepFrozen(): void {
+    this.#resign();
+    this.#replica.checkReadable();
+    for (const attempt of this.#unclaimed.splice(0)) {
+      if (this.#hasClaim(attempt)) this.#begin(attempt);
+      else if (this.#holding.has(attempt)) this.#drop(attempt, "the shard is being split");
+    }
+  }
+
+  /** Any replica of a retired shard repeats its claims and reports at the children, until it has no attempt left. */
+  async #stepRetired(): Promise<number | undefined> {
+    const { env, machine } = this.#replica;
+    this.stalls.look();
+    for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) this.#stop(attempt);
+    if (this.#isSilent(this.#renewedMs + INHERITED_EXTRA_MS)) this.#abandonAll();
+    const [startMs, claimed, reports] = [env.now(), [...this.#holding], this.#nextReports()];
+    if (claimed.length + reports.length === 0) return undefined;
+    const claims = claimed.map(claimOf);
+    const answer = await sendToChildren(this.#replica, { replicaId: machine.replicaId, claims, reports });
+    this.#renewedMs = startMs;
+    const running = new Set(answer.running);
+    for (const attempt of claimed) if (!running.has(attempt.task.id)) this.#drop(attempt, ENDED);
+    if (!answer.isApplied) return CHILD_POLL_MS;
+    for (const { id } of this.#reports.splice(0, reports.length)) {
+      const attempt = this.#attempts.get(id);
+      if (attempt?.state === "ended") this.#drop(attempt, ENDED);
+    }
+    if (this.#reports.length > 0) return 0;
+    this.#onHandedBack?.();
+    return BEAT_MS;
   }
 
   /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
@@ -296,7 +358,7 @@ export class EffectRunner {
       // The masters replace the replica of a dead host only long after its lease, so this one was moved on purpose.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
-      if (!wasRemoved && !this.#isSilent(heardMs)) continue;
+      if (!wasRemoved && !this.#isSilent(heardMs + (isInherited(task.runner) ? INHERITED_EXTRA_MS : 0))) continue;
       this.#heardMs.delete(id);
       const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
       if (wasRemoved) this.#stopped(task, { attempt: task.attempts, runner: task.runner, hasBegun: true });
@@ -420,12 +482,17 @@ export class EffectRunner {
   /** Drops the attempt unless the shard still has its claim, or can get it. */
   #check(attempt: Attempt): void {
     const { machine } = this.#replica;
+    // The children have the tasks of a retired shard, and say which claims hold.
+    if (isRetired(machine)) return;
     const task = this.#stored(attempt.task.id);
-    const isClaimed = task?.attempts === attempt.number && task.runner === machine.replicaId;
     const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
-    if (task === undefined)
-      this.#drop(attempt, "the effect was canceled or has ended otherwise, or its object was removed");
-    else if (!isClaimed && !isFree) this.#drop(attempt, "another host has taken the effect over");
+    if (task === undefined) this.#drop(attempt, ENDED);
+    else if (!this.#hasClaim(attempt) && !isFree) this.#drop(attempt, "another host has taken the effect over");
+  }
+
+  #hasClaim({ task, number }: Attempt): boolean {
+    const stored = this.#stored(task.id);
+    return stored?.attempts === number && stored.runner === this.#replica.machine.replicaId;
   }
 
   /** An entry may be being applied, so the listeners of the signal run later. */

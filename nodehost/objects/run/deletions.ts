@@ -26,6 +26,8 @@ const UPKEEP_KINDS: readonly number[] = [
   EntryKind.FireNamed,
   EntryKind.Forget,
   EntryKind.Effects,
+  EntryKind.Thaw,
+  EntryKind.Retire,
 ];
 
 /**

@@ -6,6 +6,8 @@
  */
 
 export const LEASE_MS = 3_000;
+/** The lease of an attempt from before a split is longer by this: its replica reports only when it has been retired. */
+export const INHERITED_EXTRA_MS = 7_000;
 /** The next attempt may block for longer than the last one. */
 const STALL_FACTOR = 2;
 

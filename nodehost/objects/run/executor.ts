@@ -32,7 +32,7 @@ import { type ExpiryGate, expiredText } from "./expiry-gate.js";
 import { heapHint } from "./heap-budgets.js";
 import type { Method, Subject } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
-import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import { appliedOf, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerElection } from "./runner-election.js";
 
 /** Time for commands between two turns of the event loop. */
@@ -268,6 +268,7 @@ export class Executor {
     this.#ready = [];
     try {
       this.#replica.checkReadable();
+      if (this.#replica.machine.isFrozen) throw frozenError();
       if (!this.#election.check())
         throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun, and this replica must catch up first");
     } catch (error) {

@@ -11,6 +11,7 @@ import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { LEVEL_3, LEVEL_4, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
+import { FROZEN } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
@@ -22,6 +23,12 @@ export interface ObjectPeers {
   shardOf(from: ShardId, key: string): ShardId | undefined;
   /** Passes the call to any host with a replica of its shard. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  /** A number that changes whenever `shardOf` may answer differently. Absent if shards never split. @internal */
+  mapVersion?(): number;
+  /** Like `shardOf`, for a shard whose slots have gone to its children. Absent if shards never split. @internal */
+  successorOf?(from: ShardId, key: string): ShardId | undefined;
+  /** Watches a query on any host with a replica of the shard. Absent if shards never split. @internal */
+  watch?(shardId: ShardId, query: Uint8Array, options: CallOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
 /** One replica of an object shard. */
@@ -49,6 +56,8 @@ export interface ReplicaPort {
   readonly disk?: { lacksRoom(): boolean; refuse(): OpError };
   /** `onlyDeletes`: the disk lacks room, and the caller has made sure that the entry may be written all the same. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
+  /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
+  compact?(): void;
   /** Resolves when the machine has everything that was acknowledged before the call. */
   readPoint(options: CallOptions): Promise<void>;
   /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
@@ -63,9 +72,21 @@ export function shardTime(replica: ReplicaPort): number {
   return Math.max(replica.time(), replica.machine.answers.timeMs);
 }
 
+/** For work that a freeze has overtaken. It has had no effect, and its next attempt waits for the end of the split. */
+export function frozenError(): OpError {
+  return new OpError("DL_ERR_SHARD_NOT_READY", "it is being split");
+}
+
+/** For what a retired shard does not forward. No replica of it will ever answer that. */
+export function splitError(shardId: ShardId): OpError {
+  const what = `shard ${shardId} was split, and other shards have its objects: begin again`;
+  return new OpError("DL_ERR_INVALID_OPERATION", what, { fields: { reason: "wasSplit" } });
+}
+
 /** The result of an applied entry, or why there is none. */
 export function appliedOf({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
+  if (result?.value === FROZEN.value) return frozenError();
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 

@@ -14,6 +14,7 @@ import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
 import type { Tables } from "./shard-data.js";
 import type { MachineOptions } from "./snapshot.js";
+import { isRetired } from "./split.js";
 import { objectKind, ROW_KIND } from "./stored-object.js";
 
 /** Changes are written when their memory reaches this, so that one transaction blocks this thread only briefly. */
@@ -40,6 +41,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #mirror: DiskMirror | undefined;
   #durableIndex = 0;
   #writing: Promise<void> | undefined;
+  /** The store has the tables of objects and rows. A retired shard discards them with its next write. */
+  #hasTables = true;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
     super(replicaId, definitions, options);
@@ -71,6 +74,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
     const results = this.applyAll(entries);
+    // `sync` writes again, and gets the error there.
+    if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
     if (disk.changedBytes < WRITE_BYTES) return results;
     if (this.#writing !== undefined && disk.changedBytes < 2 * WRITE_BYTES) return results;
     const waits = this.#writing !== undefined;
@@ -101,6 +106,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.clear();
     await this.#sound().clear();
     const { disk, tables, mirror } = this.#openTables();
+    this.#hasTables = true;
     async function* paced(): SnapshotSource {
       for await (const chunk of source) {
         yield chunk;
@@ -143,8 +149,13 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   async #writeOnce(): Promise<void> {
     const disk = this.#sound();
+    if (this.#mirror === undefined) throw new Error("the store of objects is not complete");
+    if (this.#hasTables && isRetired(this)) {
+      disk.discard();
+      this.#mirror = this.#openTables().mirror;
+      this.#hasTables = false;
+    }
     const mirror = this.#mirror;
-    if (mirror === undefined) throw new Error("the store of objects is not complete");
     let index = 0;
     await disk.write(true, () => {
       index = this.index;

@@ -27,6 +27,9 @@
  *   indexPage  (21) the values of a page of objects in some of these indexes
  *   census     (22) counts a page of objects by their versions
  *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts. It needs level 4
+ *   freeze     (26) the orders of a split: split.ts, as are the next two. All three need level 4
+ *   thaw       (27)
+ *   retire     (28)
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -65,6 +68,9 @@ export const EntryKind = {
   IndexPage: 21,
   Census: 22,
   AlarmOutcomes: 25,
+  Freeze: 26,
+  Thaw: 27,
+  Retire: 28,
 } as const;
 
 export const OUTCOME_KINDS: readonly number[] = [
@@ -82,6 +88,16 @@ export const LEVEL_4: number = FEATURES.commandsOf04;
 
 /** Versions of objects, by type. */
 export type Versions = ReadonlyMap<string, number>;
+
+/** The versions that one replica's code has. */
+export interface Announcement {
+  /** Log index of the entry that announced them last. */
+  readonly index: number;
+  readonly versions: Versions;
+}
+
+/** By replica id. */
+export type Announcements = ReadonlyMap<number, Announcement>;
 
 /** `bytes` is the expected size. */
 export function beginEntry(kind: number, bytes?: number): ValueWriter {
@@ -153,6 +169,16 @@ export function writeVersions(w: ValueWriter, versions: Versions): ValueWriter {
   w.varint(versions.size);
   for (const [type, version] of versions) w.text(type).varint(version);
   return w;
+}
+
+export function writeAnnouncements(w: ValueWriter, announced: Announcements): ValueWriter {
+  w.varint(announced.size);
+  for (const [replicaId, { index, versions }] of announced) writeVersions(w.varint(replicaId).varint(index), versions);
+  return w;
+}
+
+export function readAnnouncements(r: ValueReader): Announcements {
+  return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }]));
 }
 
 export function readVersions(r: ValueReader): Map<string, number> {

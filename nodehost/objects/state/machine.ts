@@ -33,6 +33,7 @@ import {
 import { readDeclare, readFill, readIndexPage, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
+  type Announcement,
   EntryKind,
   FIRST_LEVEL,
   LEVEL_3,
@@ -48,9 +49,9 @@ import { GivenUpEffects, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
+import { isPaused } from "./pause.js";
 import { type DataListener, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import {
-  type Announcement,
   type MachineOptions,
   type MachineView,
   readRow,
@@ -60,6 +61,15 @@ import {
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
+import {
+  afterOrder,
+  appliesWhileFrozen,
+  FROZEN,
+  isRetired,
+  NEVER_SPLIT,
+  SplitPhase,
+  type SplitState,
+} from "./split.js";
 import { readObject, type Stored } from "./stored-object.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -81,6 +91,8 @@ export interface MachineListener extends TaskListener {
   onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state, or a new level all tasks. */
   onRestored(): void;
+  /** Called when an entry has frozen, thawed or retired the shard. */
+  onSplit(): void;
   /** Called when a read has found the disk damaged. The machine fails at the next entry. */
   onDamaged(): void;
   onClosed(): void;
@@ -107,6 +119,7 @@ export abstract class ShardMachine {
   #index = 0;
   #level = FIRST_LEVEL;
   #holds: Holds = [];
+  #split = NEVER_SPLIT;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions) {
     this.replicaId = replicaId;
@@ -123,6 +136,15 @@ export abstract class ShardMachine {
   /** The feature level of the shard. Nothing of a higher level may be written to its log or into a state. */
   get level(): number {
     return this.#level;
+  }
+
+  get split(): SplitState {
+    return this.#split;
+  }
+
+  /** True while a split keeps its objects from being read or changed here. A retired shard stays frozen. */
+  get isFrozen(): boolean {
+    return this.#split.phase !== SplitPhase.Open;
   }
 
   get holds(): Holds {
@@ -206,13 +228,15 @@ export abstract class ShardMachine {
       const kind = readKind(r);
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
       if (kind > EntryKind.Effects && this.#level < LEVEL_4) return MALFORMED;
+      if (this.isFrozen && !appliesWhileFrozen(this.#split, kind, r)) return FROZEN;
       if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind, this.#shared));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
       if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
       if (kind === EntryKind.Repair)
         return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
       if (kind === EntryKind.Forget) return this.#forget(r.items(() => r.varint()));
-      if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
+      if (kind === EntryKind.Delivered) this.#delivered(r.items(() => r.varint()));
+      else if (kind >= EntryKind.Freeze && kind <= EntryKind.Retire) this.#obey(kind, r);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
       else if (kind === EntryKind.Level) this.#applyLevel(readLevel(r));
       else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
@@ -262,6 +286,33 @@ export abstract class ShardMachine {
       receive(state, message);
     }
     return ALL_APPLIED;
+  }
+
+  #delivered(numbers: readonly number[]): void {
+    for (const number of numbers) this.#outbox.remove(number);
+    this.#sealIfDrained();
+  }
+
+  #obey(kind: number, r: ValueReader): void {
+    const before = this.#split;
+    this.#split = afterOrder(before, kind, r, isPaused(this));
+    if (this.#split === before) return;
+    this.#sealIfDrained();
+    if (isRetired(this)) this.#dropObjects();
+    this.listener?.onSplit();
+  }
+
+  #sealIfDrained(): void {
+    if (this.#split.phase !== SplitPhase.Draining || this.#outbox.all.size > 0) return;
+    const sealed = { phase: SplitPhase.Sealed, sealedIndex: this.#index, announced: new Map(this.#announced) };
+    this.#split = { ...this.#split, ...sealed };
+  }
+
+  /** The last message number stays. Without it, a courier whose delivery returns late would rewind its target. */
+  #dropObjects(): void {
+    const { lastNumber } = this.#outbox;
+    this.clear();
+    this.#outbox.lastNumber = lastNumber;
   }
 
   #forget(ids: readonly number[]): Result {
@@ -411,6 +462,7 @@ export abstract class ShardMachine {
       level: this.#level,
       holds: this.#holds,
       suspects: new Map(this.#tasks.suspects),
+      split: this.#split,
     };
   }
 
@@ -441,7 +493,8 @@ export abstract class ShardMachine {
       sent: (r) => this.#outbox.put(readSentFrame(r)),
       givenUp: (r) => this.#givenUp.restore(r),
     });
-    this.#restore(head, tables);
+    // A disk may still have the tables of a shard that was retired just before a crash.
+    this.#restore(head, isRetired(head) ? memoryTables(this.#options.giveWay) : tables);
   }
 
   #restore(head: SnapshotHead, tables: Tables): void {
@@ -454,7 +507,9 @@ export abstract class ShardMachine {
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
     this.#holds = head.holds;
-    this.#tasks.suspects = new Map(head.suspects);
+    // The first snapshot of a child also names the suspects of its sibling.
+    this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
+    this.#split = head.split;
     this.#level = FIRST_LEVEL;
     this.#raise(head.level);
     this.listener?.onRestored();

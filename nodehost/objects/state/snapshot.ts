@@ -3,37 +3,50 @@
  * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts), row or
  * effect that was given up (given-up.ts), in this order.
  *
- *   head    u8 version (1 to 4); varints: log index, time, last task id, last message number; varint count, each a
+ *   head    u8 version (1 to 5); varints: log index, time, last task id, last message number; varint count, each a
  *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
  *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
  *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages,
- *           from version 3 of rows, and in version 4 of effects that were given up
+ *           from version 3 of rows, and from version 4 of effects that were given up; in version 5 the state of its
+ *           last split (split.ts)
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
  * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It
- * writes version 4 while it lists effects that were given up.
+ * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split.
+ *
+ * The first snapshot of a child is written before its numbers are known. They are `UNCOUNTED`, and an empty frame ends
+ * each part.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
-import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
+import {
+  type Announcements,
+  FIRST_LEVEL,
+  LEVEL_3,
+  readAnnouncements,
+  readVersions,
+  type Versions,
+  writeAnnouncements,
+  writeVersions,
+} from "./entry.js";
 import { type GivenUp, writeGivenUp } from "./given-up.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
+import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js";
 import { bytesOfRow, type Stored, writeObject } from "./stored-object.js";
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
 const CHUNK_BYTES = 64 * 1024;
 
-/** The versions that one replica's code has. */
-export interface Announcement {
-  /** Log index of the entry that announced them last. */
-  readonly index: number;
-  readonly versions: Versions;
-}
+/** The parts after the head, in their order. */
+export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
+export type Section = (typeof SECTIONS)[number];
+export const UNCOUNTED = { length: Number.MAX_SAFE_INTEGER } as const;
+export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
 /** The small parts of a shard's state. */
 export interface SnapshotHead {
@@ -45,11 +58,11 @@ export interface SnapshotHead {
   readonly received: ReadonlyMap<number, number>;
   /** The highest versions that have written a state. */
   readonly written: Versions;
-  /** Keyed by replica id. */
-  readonly announced: ReadonlyMap<number, Announcement>;
+  readonly announced: Announcements;
   readonly level: number;
   readonly holds: Holds;
   readonly suspects: ReadonlyMap<number, number>;
+  readonly split: SplitState;
 }
 
 /** Everything in a snapshot. */
@@ -101,10 +114,10 @@ export async function writeSnapshot(
 }
 
 /** The head, with the number of frames in each of the other parts. */
-export type HeadView = SnapshotHead &
-  Readonly<Record<Exclude<keyof MachineView, keyof SnapshotHead>, { readonly length: number }>>;
+export type HeadView = SnapshotHead & Readonly<Record<Section, { readonly length: number }>>;
 
-export function versionOf({ level, rows, givenUp }: HeadView): number {
+export function versionOf({ level, rows, givenUp, split }: HeadView): number {
+  if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
   return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
@@ -113,10 +126,7 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
   w.u8(versionOf(view)).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
-  writeVersions(w, view.written).varint(view.announced.size);
-  for (const [replicaId, { index, versions }] of view.announced) {
-    writeVersions(w.varint(replicaId).varint(index), versions);
-  }
+  writeAnnouncements(writeVersions(w, view.written), view.announced);
   if (versionOf(view) > 1) {
     w.varint(view.level).varint(view.holds.length);
     for (const hold of view.holds) writeHold(w, hold);
@@ -125,13 +135,14 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
   }
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
   if (versionOf(view) > 2) w.varint(view.rows.length);
-  return versionOf(view) > 3 ? w.varint(view.givenUp.length) : w;
+  if (versionOf(view) > 3) w.varint(view.givenUp.length);
+  return versionOf(view) > 4 ? writeSplit(w, view.split) : w;
 }
 
 /** Also reads the numbers of the other parts. */
 export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
-  if (version < 1 || version > 4) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
+  if (version < 1 || version > 5) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -139,7 +150,7 @@ export function readHead(r: ValueReader): HeadView {
     lastNumber: r.varint(),
     received: new Map(r.items(() => [r.varint(), r.varint()])),
     written: readVersions(r),
-    announced: new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }])),
+    announced: readAnnouncements(r),
     level: version > 1 ? r.varint() : FIRST_LEVEL,
     holds: version > 1 ? r.items(readHold) : [],
     suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
@@ -149,6 +160,7 @@ export function readHead(r: ValueReader): HeadView {
     sent: { length: r.varint() },
     rows: { length: version > 2 ? r.varint() : 0 },
     givenUp: { length: version > 3 ? r.varint() : 0 },
+    split: version > 4 ? readSplit(r) : NEVER_SPLIT,
   };
 }
 
@@ -166,46 +178,92 @@ export async function readSnapshot(
   signal: AbortSignal,
   { object, client, task, sent, row, givenUp }: SnapshotParts,
 ): Promise<SnapshotHead> {
-  let head: HeadView | undefined;
-  const sections = [object, client, task, sent, row, givenUp].map((read) => ({ read, left: 0 }));
-  await readFrames(source, (r) => {
-    signal.throwIfAborted();
-    if (head === undefined) {
-      head = readHead(r);
-      const counts = [head.objects, head.answers, head.tasks, head.sent, head.rows, head.givenUp];
-      for (const [at, section] of sections.entries()) section.left = counts[at]?.length ?? 0;
-    } else {
-      const section = sections.find(({ left }) => left > 0);
-      if (section === undefined) throw new MalformedError("a snapshot of objects has bytes after its end");
-      section.left -= 1;
-      section.read(r, versionOf(head));
-    }
-    r.end();
+  const readers = { objects: object, answers: client, tasks: task, sent, rows: row, givenUp };
+  let version = 0;
+  const frames = new SnapshotFrames({
+    onHead: (head) => {
+      version = versionOf(head);
+    },
+    onFrame: (section, r) => {
+      readers[section](r, version);
+      r.end();
+    },
   });
-  if (head !== undefined && sections.every(({ left }) => left === 0)) return head;
-  throw new MalformedError("a snapshot of objects is not complete");
+  for await (const chunk of source) {
+    signal.throwIfAborted();
+    frames.add(chunk);
+  }
+  return frames.end();
 }
 
-async function readFrames(source: SnapshotSource, read: (frame: ValueReader) => void): Promise<void> {
-  let pieces: Uint8Array[] = [];
-  let have = 0;
-  let need = HEAD_BYTES;
-  for await (const chunk of source) {
-    // The source may reuse its buffer.
-    pieces.push(new Uint8Array(chunk));
-    have += chunk.length;
-    if (have < need) continue;
-    const bytes = Buffer.concat(pieces);
+export interface FrameListener {
+  onHead(head: HeadView): void;
+  /** `r` reads the content. `frame` also has the length before it, and stays valid. */
+  onFrame(section: Section, r: ValueReader, frame: Uint8Array): void;
+}
+
+/** Cuts the bytes of a snapshot into frames, and knows to which part each belongs. The methods throw MalformedError. */
+export class SnapshotFrames {
+  readonly #listener: FrameListener;
+  #head: HeadView | undefined;
+  /** The parts that are not complete. */
+  #open: { readonly section: Section; readonly isCounted: boolean; left: number }[] = [];
+  #pieces: Uint8Array[] = [];
+  #have = 0;
+  #need = HEAD_BYTES;
+
+  constructor(listener: FrameListener) {
+    this.#listener = listener;
+  }
+
+  /** The caller may reuse the chunk. */
+  add(chunk: Uint8Array): void {
+    this.#have += chunk.length;
+    if (this.#have < this.#need) {
+      this.#pieces.push(new Uint8Array(chunk));
+      return;
+    }
+    const bytes = Buffer.concat([...this.#pieces, chunk]);
     let at = 0;
     for (;;) {
       const left = bytes.length - at;
-      need = left < HEAD_BYTES ? HEAD_BYTES : HEAD_BYTES + bytes.readUInt32LE(at);
-      if (left < need) break;
-      read(new ValueReader(bytes.subarray(at + HEAD_BYTES, at + need)));
-      at += need;
+      this.#need = left < HEAD_BYTES ? HEAD_BYTES : HEAD_BYTES + bytes.readUInt32LE(at);
+      if (left < this.#need) break;
+      this.#read(bytes.subarray(at, at + this.#need));
+      at += this.#need;
     }
-    pieces = [bytes.subarray(at)];
-    have = bytes.length - at;
+    this.#pieces = [bytes.subarray(at)];
+    this.#have = bytes.length - at;
   }
-  if (have > 0) throw new MalformedError("a snapshot of objects ends within a frame");
+
+  end(): HeadView {
+    if (this.#have > 0) throw new MalformedError("a snapshot of objects ends within a frame");
+    if (this.#head !== undefined && this.#open.length === 0) return this.#head;
+    throw new MalformedError("a snapshot of objects is not complete");
+  }
+
+  #read(frame: Buffer): void {
+    const r = new ValueReader(frame);
+    r.seek(HEAD_BYTES);
+    if (this.#head === undefined) {
+      this.#readHead(r);
+      return;
+    }
+    const part = this.#open[0];
+    if (part === undefined) throw new MalformedError("a snapshot of objects has bytes after its end");
+    const isEnd = !part.isCounted && r.isAtEnd;
+    if (!isEnd) this.#listener.onFrame(part.section, r, frame);
+    if (isEnd || (part.isCounted && --part.left === 0)) this.#open.shift();
+  }
+
+  #readHead(r: ValueReader): void {
+    const head = readHead(r);
+    r.end();
+    this.#head = head;
+    this.#open = SECTIONS.filter((section) => head[section].length > 0).map((section) => {
+      const left = head[section].length;
+      return { section, left, isCounted: left !== UNCOUNTED.length };
+    });
+    this.#listener.onHead(head);
+  }
 }

@@ -103,6 +103,7 @@ export class DiskStore {
     let finishes: (() => void)[] = [];
     let tables: readonly Totals[] = [];
     const change = (): void => {
+      if (this.#records.areDiscarded) void this.#lmdb.db.clearAsync();
       this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
       finishes = this.#tables.map((table) => table.write());
     };
@@ -111,7 +112,14 @@ export class DiskStore {
       tables = this.#tables.map((table) => table.totals());
       return this.#lmdb.db.batch(change);
     });
+    this.#records.areDiscarded = false;
     for (const finish of finishes) finish();
+  }
+
+  /** Drops all tables in the transaction of the next `write`, so a crash leaves either state. None may be under way. */
+  discard(): void {
+    this.#release();
+    this.#records.areDiscarded = true;
   }
 
   /** Drops all tables, and leaves the store incomplete. */
@@ -123,6 +131,7 @@ export class DiskStore {
       this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
     };
     await this.#writer.commit(() => db.batch(change));
+    this.#records.areDiscarded = false;
   }
 
   async close(): Promise<void> {

@@ -78,6 +78,8 @@ export class Records {
   readonly #prefetches = new Set<Promise<unknown>>();
   #damage: OpError | undefined;
   #isClosed = false;
+  /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
+  areDiscarded = false;
 
   constructor(lmdb: CheckedLmdb, onDamage: () => void) {
     this.#lmdb = lmdb;
@@ -90,6 +92,7 @@ export class Records {
   }
 
   get(name: Buffer): StoredRecord | undefined {
+    if (this.areDiscarded) return undefined;
     const key = keyOf(name);
     try {
       const value = this.#lmdb.db.get(key);
@@ -117,6 +120,7 @@ export class Records {
 
   /** The keys of one prefix, in the order of the range. */
   *keys(table: number, prefix: string, { from = "", to, reverse = false }: KeyRange): Generator<string> {
+    if (this.areDiscarded) return;
     const start = nameOf(table, prefix, "");
     const low = nameOf(table, prefix, from);
     const high = to === undefined ? Buffer.concat([start, Buffer.of(HIGHEST)]) : nameOf(table, prefix, to);

@@ -3,7 +3,8 @@
  * target shard has a queue and a budget of its own, so one that is down delays no other.
  *
  * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
- * numbers below its last one, so a message that was overtaken would be lost.
+ * numbers below its last one, so a message that was overtaken would be lost. So all queues are filled under one map of
+ * slots: after a split, message 9 must not reach a child while message 5 waits in the queue for its parent.
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -27,6 +28,8 @@ import type { Inbox } from "./inbox.js";
 const BATCH_BYTES = 256 * 1024;
 /** Interval at which a target with closed objects is asked whether they are open again. */
 const PROBE_MS = 500;
+/** Interval at which a courier with messages looks whether the map of slots has changed. */
+const MAP_POLL_MS = 100;
 /** Tasks may fill a link further than callers, so that they drain while callers are refused. */
 const TASK_FACTOR = 1.5;
 /** Replies have room that asks cannot take, so two shards that ask each other go on answering. */
@@ -55,6 +58,8 @@ export class Courier {
   #unrouted: SentMessage[] | undefined;
   /** The last message number from before this replica became the runner. */
   #inherited = 0;
+  /** The version of the map by which the queues were filled. */
+  #mapVersion: number | undefined;
 
   constructor(replica: ReplicaPort, election: RunnerElection, inbox: Inbox) {
     this.#replica = replica;
@@ -122,10 +127,11 @@ export class Courier {
     const { machine, peers, shardId } = this.#replica;
     this.#replica.checkReadable();
     if (isPaused(machine)) return PAUSE_POLL_MS;
-    if (this.#unrouted === undefined) {
-      this.#unrouted = [...machine.outbox.all.values()];
-      this.#inherited = machine.outbox.lastNumber;
-    }
+    if (this.#unrouted === undefined) this.#inherited = machine.outbox.lastNumber;
+    const mapVersion = peers.mapVersion?.();
+    if (mapVersion !== this.#mapVersion) this.reset();
+    this.#mapVersion = mapVersion;
+    this.#unrouted ??= [...machine.outbox.all.values()];
     let routed = 0;
     for (const message of this.#unrouted) {
       const target = peers.shardOf(shardId, message.key);
@@ -139,7 +145,7 @@ export class Courier {
     this.#unrouted.splice(0, routed);
     if (this.#unrouted.length > 0)
       throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId} yet`);
-    return undefined;
+    return mapVersion !== undefined && machine.outbox.all.size > 0 ? MAP_POLL_MS : undefined;
   }
 
   #link(target: ShardId): Link {
@@ -177,6 +183,8 @@ export class Courier {
       await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
       return 0;
     }
+    // The target has ignored the batch, and was then rewound by a link that is dropped by now.
+    if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commit(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);
     link.bytes -= bytes;

@@ -1,4 +1,4 @@
-/** Accepts the messages that couriers bring to a shard, unless it is full or a backup holds it. Any replica can. */
+/** Accepts the messages that couriers bring to a shard, unless it is full, held or frozen. Any replica can. */
 
 import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
@@ -7,11 +7,12 @@ import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
 import { heapHint } from "../run/heap-budgets.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, demandLevel, frozenError, type ReplicaPort, shardTime, splitError } from "../run/replica-port.js";
 import { EntryKind, holdEntry, LEVEL_4, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
 import { HELD } from "../state/machine.js";
 import { readSent, readSentEnvelope } from "../state/outbox.js";
+import { isRetired, takesMessagesOf } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
@@ -33,7 +34,7 @@ export class Inbox {
 
   /** Stores an entry of messages, or a rewind. Idempotent. A delivery without messages only asks for the receipt. */
   async deliver(entry: Uint8Array): Promise<Receipt> {
-    const { machine } = this.#replica;
+    const { machine, shardId } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readKind(r);
     // The sender's shard may have raised its level before this one.
@@ -42,6 +43,8 @@ export class Inbox {
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
     if (machine.level < LEVEL_4 && needsLevel4(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
+    // This only spares the log an entry. The machine decides, and `commit` throws if that refuses.
+    if (!takesMessagesOf(machine.split, from)) throw isRetired(machine) ? splitError(shardId) : frozenError();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
     const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
@@ -72,7 +75,7 @@ export class Inbox {
     return this.#closed;
   }
 
-  async #store(entry: Uint8Array): Promise<void> {
+  #demandRoom(): void {
     const { machine, shardId, budgets } = this.#replica;
     const { messageBytes, parkedBytes } = machine.tasks;
     const waitingBytes = this.#waiting.bytes;
@@ -84,6 +87,12 @@ export class Inbox {
       const what = `too many messages have failed or cannot send in shard ${shardId}`;
       throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapHint(budgets, "failed"));
     }
+  }
+
+  async #store(entry: Uint8Array): Promise<void> {
+    const { machine, shardId } = this.#replica;
+    // A frozen shard runs no messages, so it would wait for room for ever. Its own only move from its outbox.
+    if (!machine.isFrozen) this.#demandRoom();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
     if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: HoldState.Broken }));

@@ -38,7 +38,7 @@ export class Maintenance {
 
   async #step(): Promise<number | undefined> {
     const { machine } = this.#replica;
-    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner) {
+    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner || machine.isFrozen) {
       this.#filler.reset();
       return undefined;
     }

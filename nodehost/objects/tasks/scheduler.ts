@@ -107,7 +107,7 @@ export class Scheduler {
 
   async #step(): Promise<number | undefined> {
     const { election, crashGuard, waiting, expirer } = this.#parts;
-    if (!election.isRunner) return void this.reset();
+    if (!election.isRunner || this.#replica.machine.isFrozen) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const { machine, env } = this.#replica;

@@ -53,7 +53,7 @@ export class ShardClock {
   }
 
   async #step(): Promise<number | undefined> {
-    if (!this.#election.isRunner) return undefined;
+    if (!this.#election.isRunner || this.#replica.machine.isFrozen) return undefined;
     const { env, machine, shardId } = this.#replica;
     const now = this.now();
     const ahead = aheadMs(this.#replica);

@@ -1,0 +1,47 @@
+/**
+ * Carries out the orders of a split on any replica. Each runs after a read point, and proposes nothing if the shard has
+ * obeyed already, so masters may poll.
+ */
+import { OpError } from "../../../shared/errors.js";
+import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { commit, type ReplicaPort } from "../run/replica-port.js";
+import { isPaused } from "../state/pause.js";
+import { freezeEntry, isRetired, isSealedBy, retireEntry, thawEntry } from "../state/split.js";
+
+interface Request {
+  readonly replica: ReplicaPort;
+  readonly options: CallOptions;
+}
+
+/** A full disk refuses the entry, because the children would find no room. */
+export async function freeze({ splitId }: SplitOrder, { replica, options }: Request): Promise<Freezing> {
+  const { machine, shardId } = replica;
+  if (splitId > machine.split.splitId) {
+    if (isRetired(machine)) throw refusal(`shard ${shardId} was split already`);
+    if (isPaused(machine)) throw refusal(`shard ${shardId} is a paused copy: resume its keyspace before a split`);
+    await commit(replica, freezeEntry(splitId, shardId), options.timeoutMs);
+  }
+  return { sealedIndex: machine.split.splitId === splitId ? machine.split.sealedIndex : 0 };
+}
+
+export async function thaw({ splitId }: SplitOrder, { replica, options }: Request): Promise<undefined> {
+  const { machine } = replica;
+  const known = machine.split.splitId;
+  if (isRetired(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
+  await commit(replica, thawEntry(splitId), options.timeoutMs);
+}
+
+/** Resolves only if the shard is retired under this id, because the masters end the split on that answer. */
+export async function retire(order: RetireOrder, { replica, options }: Request): Promise<undefined> {
+  const { machine, shardId } = replica;
+  const { splitId, children } = order;
+  if (children.some((child) => child.shardId === shardId)) throw refusal(`shard ${shardId} cannot be its own child`);
+  if (isSealedBy(machine.split, splitId)) await commit(replica, retireEntry(order), options.timeoutMs);
+  if (!isRetired(machine) || machine.split.splitId !== splitId)
+    throw refusal(`shard ${shardId} is not sealed for split ${splitId}, so it keeps its objects`);
+}
+
+function refusal(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_OPERATION", what);
+}

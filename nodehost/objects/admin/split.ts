@@ -1,0 +1,152 @@
+/**
+ * Makes the first snapshot of a child from that of its sealed parent, in one pass and without a host.
+ *
+ * A child gets what belongs to the objects of its slots, and a copy of all that belongs to no object: answers, counters,
+ * the last number of each sender, staged rows and garbage. So it leaves out only what it knows to be its sibling's.
+ *
+ * Invariants: the result does not depend on the replica, or on the entries that it has applied since the seal. Memory
+ * holds one chunk, and one bit for each collection and incarnation of the sibling.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { slotOf } from "../../../shared/codec/slots.js";
+import { OpError } from "../../../shared/errors.js";
+import { readMessage } from "../../../shared/objects/message.js";
+import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import {
+  EMPTY_FRAME,
+  type HeadView,
+  SECTIONS,
+  type Section,
+  SnapshotFrames,
+  UNCOUNTED,
+  writeHead,
+} from "../state/snapshot.js";
+import { inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
+import { isEffect } from "../state/task.js";
+import { readTask, writeTask } from "../state/task-store.js";
+import { ChildRows } from "./child-rows.js";
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+/** Input that is worked through between two turns of the event loop. */
+const SLICE_BYTES = 128 * 1024;
+
+export interface ChildOptions {
+  readonly splitId: number;
+  readonly firstSlot: number;
+  /** Included. */
+  readonly lastSlot: number;
+  /** Resolves after one turn of the event loop. For simulators. */
+  readonly giveWay?: () => Promise<void>;
+}
+
+/**
+ * The payload of a child, which is frozen under the same split id and is at the parent's sealed index. Throws
+ * DL_ERR_INVALID_OPERATION before the first byte unless the parent is sealed under that id, and MalformedError.
+ */
+export async function* childPayload(payload: Chunks, options: ChildOptions): Chunks {
+  const { giveWay = nextTurn } = options;
+  const child = new ChildSnapshot(options);
+  const frames = new SnapshotFrames(child);
+  let unpaused = 0;
+  for await (const chunk of payload) {
+    for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
+      const slice = chunk.subarray(at, at + SLICE_BYTES);
+      frames.add(slice);
+      unpaused += slice.length;
+      if (unpaused < SLICE_BYTES) continue;
+      unpaused = 0;
+      if (child.hasBytes) yield child.take();
+      await giveWay();
+    }
+  }
+  frames.end();
+  child.enter(SECTIONS.length);
+  yield child.take();
+}
+
+class ChildSnapshot {
+  readonly #splitId: number;
+  readonly #has: (key: string) => boolean;
+  readonly #rows: ChildRows;
+  readonly #writer = new ValueWriter();
+  #pieces: Uint8Array[] = [];
+  /** Position in `SECTIONS` of the one that is being written. */
+  #section = 0;
+
+  constructor({ splitId, firstSlot, lastSlot }: ChildOptions) {
+    this.#splitId = splitId;
+    this.#has = (key) => {
+      const slot = slotOf(key);
+      return firstSlot <= slot && slot <= lastSlot;
+    };
+    this.#rows = new ChildRows(this.#has);
+  }
+
+  get hasBytes(): boolean {
+    return this.#pieces.length > 0;
+  }
+
+  take(): Uint8Array {
+    return Buffer.concat(this.#pieces.splice(0));
+  }
+
+  onHead(parent: HeadView): void {
+    const splitId = this.#splitId;
+    if (!isSealedBy(parent.split, splitId))
+      throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
+    const { sealedIndex: index, announced } = parent.split;
+    const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
+    const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNCOUNTED]));
+    this.#write((w) => writeHead(w, { ...parent, ...counts, index, announced, holds: [], split }));
+  }
+
+  onFrame(section: Section, r: ValueReader, frame: Uint8Array): void {
+    if (section !== SECTIONS[this.#section]) this.enter(SECTIONS.indexOf(section));
+    if (this.#keeps(section, r)) this.#pieces.push(frame);
+  }
+
+  /** Ends all sections before this position. */
+  enter(position: number): void {
+    for (; this.#section < position; this.#section++) {
+      if (SECTIONS[this.#section] === "rows") for (const write of this.#rows.totals()) this.#write(write);
+      this.#pieces.push(EMPTY_FRAME);
+    }
+  }
+
+  #keeps(section: Section, r: ValueReader): boolean {
+    switch (section) {
+      case "objects":
+        return this.#rows.keepsObject(r);
+      case "answers":
+        return true;
+      case "tasks":
+        return this.#keepsTask(r);
+      case "sent":
+        throw new MalformedError("a sealed shard has a message in its outbox");
+      case "rows":
+        return this.#rows.keepsRow(r);
+      case "givenUp":
+        r.varint();
+        r.varint();
+        return this.#has(readMessage(r).key);
+    }
+  }
+
+  #keepsTask(r: ValueReader): boolean {
+    const task = readTask(r);
+    if (!this.#has(task.key)) return false;
+    if (!isEffect(task) || task.runner === 0) return true;
+    this.#write((w) => writeTask(w, { ...task, runner: inheritedRunner(task.runner) }));
+    return false;
+  }
+
+  #write(content: (w: ValueWriter) => unknown): void {
+    const w = this.#writer.begin("a frame");
+    const start = w.beginFrame();
+    content(w);
+    w.endFrame(start);
+    this.#pieces.push(new Uint8Array(w.since(0)));
+  }
+}

@@ -1,0 +1,160 @@
+/**
+ * The calls that reach a frozen shard, on any replica. They wait until it is thawed or retired, and a retired shard
+ * forwards them to the child that has their key.
+ *
+ * Invariant: a forwarded call has the id, the caller and the checks with which it arrived. The host's certificate may
+ * name any caller and send any operation, so it must not turn the call of an object into more than that.
+ */
+import { invalid } from "../../shared/codec/arguments.js";
+import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import {
+  BROWSER_MARK,
+  isOperationCall,
+  type ObjectAnswer,
+  type ObjectCall,
+  type ObjectWatchOptions,
+  typeForBrowser,
+} from "../../shared/objects/port.js";
+import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { CallOptions } from "../api/call-options.js";
+import { type ReplicaPort, splitError } from "./run/replica-port.js";
+import { childOf, isRetired } from "./state/split.js";
+
+const TIMEOUT_MS = 10_000;
+
+type Query = Omit<ObjectCall, "shardId">;
+type Values = AsyncIterable<WatchedValue<unknown>>;
+
+export class SplitCalls {
+  readonly #replica: ReplicaPort;
+  /** Each ends one wait. */
+  readonly #waits = new Set<(error?: OpError) => void>();
+  #waitingCalls = 0;
+
+  constructor(replica: ReplicaPort) {
+    this.#replica = replica;
+  }
+
+  /** Call it when the shard's part in a split may have changed. */
+  review(): void {
+    if (!this.#mustWait) for (const end of this.#waits) end();
+  }
+
+  close(code: ErrorCode): void {
+    for (const end of this.#waits) end(this.#waitError(code));
+  }
+
+  /** Resolves when the shard is open or retired, to the options with the time that is left. */
+  wait<Options extends CallOptions>(options: Options, calls = 1): Promise<Options> {
+    if (!this.#mustWait) return Promise.resolve(options);
+    const { env, shardId } = this.#replica;
+    const { timeoutMs = TIMEOUT_MS, signal } = options;
+    const endMs = env.now() + timeoutMs;
+    return new Promise((resolve, reject) => {
+      if (signal?.aborted === true) throw this.#waitError("DL_ERR_CANCELED");
+      if (this.#waitingCalls >= LIMITS.objectCallsMax)
+        throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls wait for the split of shard ${shardId}`);
+      const timer = env.timers.after(timeoutMs, () => end(this.#waitError("DL_ERR_TIMEOUT")));
+      const abort = (): void => end(this.#waitError("DL_ERR_CANCELED"));
+      const end = (error?: OpError): void => {
+        this.#waits.delete(end);
+        this.#waitingCalls -= calls;
+        timer.cancel();
+        signal?.removeEventListener("abort", abort);
+        if (error === undefined) resolve({ ...options, timeoutMs: Math.max(1, Math.ceil(endMs - env.now())) });
+        else reject(error);
+      };
+      this.#waits.add(end);
+      this.#waitingCalls += calls;
+      signal?.addEventListener("abort", abort);
+    });
+  }
+
+  /** Passes on a call that is about this key. The shard must be retired. */
+  async forward(call: ObjectCall, key: string, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
+    const { machine, peers } = this.#replica;
+    const sent = { ...this.#forChild(call), shardId: childOf(machine.split, key) };
+    try {
+      const { value, refusal, index } = await peers.call(sent, signal ? { timeoutMs, signal } : { timeoutMs });
+      return refusal === undefined ? { value, index } : { value, refusal, index };
+    } catch (error) {
+      // This host is closing. A client does not repeat a canceled call, because it takes the cancel for its own.
+      if (!isOpError(error) || error.code !== "DL_ERR_CANCELED" || signal?.aborted === true) throw error;
+      throw new OpError("DL_ERR_SHARD_CLOSED", undefined, { cause: error });
+    }
+  }
+
+  /** A watch of the object with this key. After the wait it is that of `here`, or that of a child. */
+  watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
+    const { machine, peers, shardId } = this.#replica;
+    return opensLater(given.signal, async (signal) => {
+      const options = await this.wait({ ...given, signal });
+      if (!isRetired(machine)) return here(options);
+      if (peers.watch === undefined) throw splitError(shardId);
+      // The first value is a linearizable read of the child, so it is not older than any that the reader has seen.
+      const limit = { timeoutMs: options.timeoutMs ?? TIMEOUT_MS, signal };
+      return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query), key }), limit);
+    });
+  }
+
+  get #mustWait(): boolean {
+    const { machine } = this.#replica;
+    return machine.isFrozen && !isRetired(machine);
+  }
+
+  #waitError(code: ErrorCode): OpError {
+    return new OpError(code, `shard ${this.#replica.shardId} is being split`, { outcome: "rejected" });
+  }
+
+  /** The form in which the child's gRPC service gives the call the same caller and checks (grpc/object-calls.ts). */
+  #forChild(call: Query): Query {
+    const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
+    if (typeForBrowser(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
+    // On the wire an empty name is no name, and `authorize` may trust a caller without one.
+    if (caller === "") throw splitError(this.#replica.shardId);
+    const plain = { type, key, name, args, id, caller, needsSchema };
+    if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
+    // Without TLS a host believes only the name in a marked call. A watch that needs schemas has no marked form.
+    const isMarked = caller !== undefined && needsSchema !== true && (!isOperationCall(call) || name === "follow");
+    return isMarked ? { ...plain, type: BROWSER_MARK + type, isFromServer: true } : plain;
+  }
+}
+
+/** Not a generator, whose `return` would queue behind a `next` that waits, and which would keep the last answer. */
+function opensLater(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
+  return {
+    [Symbol.asyncIterator]() {
+      const left = new AbortController();
+      const leave = (): void => {
+        given?.removeEventListener("abort", leave);
+        left.abort();
+      };
+      const done = { done: true, value: undefined } as const;
+      let opened: Promise<AsyncIterator<WatchedValue<unknown>>> | undefined;
+      if (given?.aborted === true) leave();
+      else given?.addEventListener("abort", leave);
+      return {
+        async next() {
+          if (left.signal.aborted) return done;
+          opened ??= open(left.signal).then((values) => values[Symbol.asyncIterator]());
+          try {
+            const step = await (await opened).next();
+            if (step.done === true) leave();
+            return step;
+          } catch (error) {
+            if (left.signal.aborted) return done;
+            leave();
+            throw error;
+          }
+        },
+        async return() {
+          leave();
+          await opened?.then((values) => values.return?.()).catch(() => {});
+          return done;
+        },
+      };
+    },
+  };
+}

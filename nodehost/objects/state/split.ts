@@ -1,0 +1,160 @@
+/**
+ * The part that a shard has in a split (docs/internals/splitting.md). Part of its replicated state, from level 4 on.
+ *
+ *   freeze  varint split, varint id of the shard
+ *   thaw    varint split
+ *   retire  varint split, children
+ *   state   varint split, u8 phase, varint id of the shard, varint sealed index, announcements, children
+ *   children  varint count, each a varint shard and a varint first slot
+ *
+ * Invariants: only an entry ends a freeze, never a timer. From the seal on, nothing changes that a child inherits. The
+ * split id never goes back, so an order that arrives late changes nothing. A retired shard stays retired.
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { slotOf } from "../../../shared/codec/slots.js";
+import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import { areChildren, type ChildShard, type RetireOrder } from "../../../shared/objects/split.js";
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { Result } from "../../rsm/state-machine.js";
+import { type Announcements, beginEntry, EntryKind, readAnnouncements, writeAnnouncements } from "./entry.js";
+
+/** These numbers are stored. In all phases but the first, the shard is frozen. */
+export const SplitPhase = {
+  Open: 0,
+  /** A parent whose outbox still has messages. */
+  Draining: 1,
+  Sealed: 2,
+  Retired: 3,
+  /** A child that has not been thawed yet. */
+  Born: 4,
+} as const;
+
+export interface SplitState {
+  /** The last split of which the shard has had an order; 0 if there was none. */
+  readonly splitId: number;
+  readonly phase: number;
+  /** While it drains: its own id, by which it knows its messages to itself. */
+  readonly shardId: ShardId;
+  /** Log index of the entry that has sealed it. */
+  readonly sealedIndex: number;
+  /** The versions of its replicas at that index. Its own go on changing, because they choose the runner. */
+  readonly announced: Announcements;
+  readonly children: readonly ChildShard[];
+}
+
+export const NEVER_SPLIT: SplitState = {
+  splitId: 0,
+  phase: SplitPhase.Open,
+  shardId: 0,
+  sealedIndex: 0,
+  announced: new Map(),
+  children: [],
+};
+
+/** The result of an entry that a frozen shard has refused. It has changed nothing. */
+export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
+
+/** Added to the replica that has claimed an attempt before a split, so that no replica of a child takes it for its own. */
+const INHERITED_RUNNER = 2 ** 52;
+
+/** These change nothing that a child inherits, or they seal the shard. */
+const KINDS_WHILE_FROZEN: readonly number[] = [
+  EntryKind.Delivered,
+  EntryKind.Versions,
+  EntryKind.Level,
+  EntryKind.Hold,
+  EntryKind.Freeze,
+  EntryKind.Thaw,
+  EntryKind.Retire,
+];
+
+/** True if a frozen shard applies this entry. `r` is just after its kind, and stays there. */
+export function appliesWhileFrozen(split: SplitState, kind: number, r: ValueReader): boolean {
+  if (kind !== EntryKind.Messages && kind !== EntryKind.Envelopes) return KINDS_WHILE_FROZEN.includes(kind);
+  const { offset } = r;
+  const from = r.varint();
+  r.seek(offset);
+  return takesMessagesOf(split, from);
+}
+
+export function takesMessagesOf({ phase, shardId }: SplitState, from: ShardId): boolean {
+  return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
+}
+
+/** The state after an entry of one of the three kinds. It is the same object if the order changes nothing. */
+export function afterOrder(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
+  const splitId = r.varint();
+  const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
+  const children = kind === EntryKind.Retire ? readChildren(r) : [];
+  r.end();
+  if (split.phase === SplitPhase.Retired || splitId < split.splitId) return split;
+  const open = { ...NEVER_SPLIT, splitId };
+  if (kind === EntryKind.Thaw) return open;
+  if (kind === EntryKind.Freeze) {
+    if (splitId === split.splitId || isPaused) return split;
+    return { ...open, phase: SplitPhase.Draining, shardId };
+  }
+  if (!areChildren(children)) throw new MalformedError("a shard cannot be retired without its two children");
+  if (!isSealedBy(split, splitId)) return split;
+  return { ...NEVER_SPLIT, splitId, phase: SplitPhase.Retired, sealedIndex: split.sealedIndex, children };
+}
+
+export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean {
+  return phase === SplitPhase.Sealed && splitId === id;
+}
+
+export function isRetired({ split }: { readonly split: SplitState }): boolean {
+  return split.phase === SplitPhase.Retired;
+}
+
+/** The child of a retired shard that has got this key. */
+export function childOf({ children }: SplitState, key: string): ShardId {
+  const slot = slotOf(key);
+  return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;
+}
+
+/** The number under which a child knows a replica of its parent, or of an earlier ancestor. */
+export function inheritedRunner(replicaId: number): number {
+  return replicaId === 0 || isInherited(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;
+}
+
+export function isInherited(runner: number): boolean {
+  return runner >= INHERITED_RUNNER;
+}
+
+export function freezeEntry(splitId: number, shardId: ShardId): Uint8Array {
+  return beginEntry(EntryKind.Freeze).varint(splitId).varint(shardId).finish();
+}
+
+export function thawEntry(splitId: number): Uint8Array {
+  return beginEntry(EntryKind.Thaw).varint(splitId).finish();
+}
+
+export function retireEntry({ splitId, children }: RetireOrder): Uint8Array {
+  return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
+}
+
+export function writeSplit(w: ValueWriter, split: SplitState): ValueWriter {
+  w.varint(split.splitId).u8(split.phase).varint(split.shardId).varint(split.sealedIndex);
+  return writeChildren(writeAnnouncements(w, split.announced), split.children);
+}
+
+export function readSplit(r: ValueReader): SplitState {
+  const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
+  const [announced, children] = [readAnnouncements(r), readChildren(r)];
+  const hasChildren = phase === SplitPhase.Retired ? areChildren(children) : children.length === 0;
+  if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
+    throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
+  return { splitId, phase, shardId, sealedIndex, announced, children };
+}
+
+function writeChildren(w: ValueWriter, children: readonly ChildShard[]): ValueWriter {
+  w.varint(children.length);
+  for (const { shardId, firstSlot } of children) w.varint(shardId).varint(firstSlot);
+  return w;
+}
+
+function readChildren(r: ValueReader): ChildShard[] {
+  return r.items(() => ({ shardId: r.varint(), firstSlot: r.varint() }));
+}

@@ -1,0 +1,58 @@
+/**
+ * Brings the claims and reports of attempts that began before a split to the shards that have their effects now. The
+ * attempts go on in the replica of the parent, so a split neither repeats nor loses one.
+ *
+ * A task id of the parent exists in at most one of its descendants, which give only higher ids to their own tasks. So
+ * every child gets all of a batch, and takes its part.
+ */
+import { invalid } from "../../../shared/codec/arguments.js";
+import { operateWith } from "../../../shared/objects/operations.js";
+import type { InheritedAttempts } from "../../../shared/objects/split.js";
+import { ValueReader } from "../../../shared/objects/value.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
+import { EntryKind, readKind } from "../state/entry.js";
+import { inheritedRunner, isInherited, isRetired } from "../state/split.js";
+import { isEffect } from "../state/task.js";
+import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
+
+/** For a replica of a retired shard. Rejects if a child does not answer, but only after the other one has. */
+export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
+  const entry = effectsEntry({
+    replicaId: inheritedRunner(batch.replicaId),
+    claims: batch.claims,
+    reports: batch.reports.map((one) => ({
+      ...one,
+      handedBackBy: one.handedBackBy && inheritedRunner(one.handedBackBy),
+    })),
+  });
+  const operate = operateWith((call) => replica.peers.call(call, OWN_REQUEST));
+  const sent = replica.machine.split.children.map(({ shardId }) => operate(shardId, "attempts", entry));
+  await Promise.allSettled(sent);
+  const answers = await Promise.all(sent);
+  return { isApplied: answers.every(({ isApplied }) => isApplied), running: answers.flatMap(({ running }) => running) };
+}
+
+/** The handler of the operation `attempts`. It runs after a read point. */
+export async function takeAttempts(
+  entry: Uint8Array,
+  { replica, options }: { readonly replica: ReplicaPort; readonly options: CallOptions },
+): Promise<InheritedAttempts> {
+  const { machine } = replica;
+  const r = new ValueReader(entry);
+  const batch = readKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
+  if (batch === undefined || !isInherited(batch.replicaId)) throw invalid("attempts must be those of an ancestor");
+  if (isRetired(machine)) return await sendToChildren(replica, batch);
+  const { replicaId } = batch;
+  const isHere = ({ id }: Claim): boolean => machine.tasks.all.has(id);
+  const holds = ({ id, attempt }: Claim): boolean => {
+    const task = machine.tasks.all.get(id);
+    return task !== undefined && isEffect(task) && task.attempts === attempt && task.runner === replicaId;
+  };
+  const [claims, reports] = [batch.claims.filter(holds), batch.reports.filter(isHere)];
+  const running = claims.map(({ id }) => id);
+  if (claims.length + reports.length === 0) return { isApplied: true, running };
+  if (machine.isFrozen) return { isApplied: false, running };
+  await commit(replica, effectsEntry({ replicaId, claims, reports }), options.timeoutMs);
+  return { isApplied: true, running };
+}
