@@ -48,6 +48,13 @@ export class SortedKeys {
     }
   }
 
+  /** A key from about this part of the order, from 0 up to but without 1. Undefined if the set is empty. */
+  near(part: number): string | undefined {
+    const place = part * this.#chunks.length;
+    const chunk = this.#chunks[Math.floor(place)];
+    return chunk?.[Math.floor((place % 1) * chunk.length)];
+  }
+
   /** The last chunk that begins at or before the key, or else the first one. */
   #chunkOf(key: string): number {
     let low = 0;

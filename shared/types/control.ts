@@ -88,7 +88,7 @@ export interface ShardLoad {
   readonly bytesPerSecond: number;
   /**
    * Size of the newest snapshot or, before the first one, of the log. For an on-disk state machine, the size of its
-   * directory. 0 if unknown.
+   * directory. For objects in memory, an estimate of their encoded size with their rows. 0 if unknown.
    */
   readonly sizeBytes: number;
 }

@@ -54,7 +54,10 @@ export interface ManagedShard {
   readonly writesPerSecond: number;
   readonly readsPerSecond: number;
   readonly bytesPerSecond: number;
-  /** Size of the newest snapshot, or of the directory of an on-disk state machine; 0 if unknown. */
+  /**
+   * Size of the newest snapshot, or of the directory of an on-disk state machine; 0 if unknown. For objects in memory
+   * it is an estimate of their present size.
+   */
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
 }
