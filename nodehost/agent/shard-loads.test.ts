@@ -1,6 +1,7 @@
 /** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ESTIMATE_BYTES } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import { type MeteredReplica, ShardLoads } from "./shard-loads.js";
 
@@ -80,4 +81,13 @@ test("a follower reports its reads, and nothing while nobody reads from it", asy
   await window(500, 1);
   assert.deepEqual(await window(500, 5_000), { ...NO_RATES, readsPerSecond: 1_000, sizeBytes: 0 });
   assert.deepEqual(await window(500), { ...NO_RATES, sizeBytes: 0 });
+});
+
+test("objects in memory have the size that their machine estimates, however long the log is", async () => {
+  const { rsm, window } = rig();
+  const machine = { bytes: 700, [ESTIMATE_BYTES]: (): number => machine.bytes };
+  Object.assign(rsm, { machine });
+  assert.equal((await window(1_000_000))?.sizeBytes, 700);
+  machine.bytes = 5_000;
+  assert.equal((await window(0))?.sizeBytes, 5_000);
 });

@@ -6,6 +6,7 @@
  * steadily used shards add no rows to the reports.
  */
 import type { Env } from "../../shared/env/env.js";
+import { ESTIMATE_BYTES } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "../engine/index.js";
@@ -21,7 +22,7 @@ const FIELDS = ["writesPerSecond", "readsPerSecond", "bytesPerSecond", "sizeByte
 
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
-  readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk">;
+  readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
   readonly snapshotter: Pick<Replica["snapshotter"], "newest">;
 };
 
@@ -99,6 +100,10 @@ export class ShardLoads {
   #sizeOf(replica: MeteredReplica): number {
     const { rsm, snapshotter } = replica;
     if (rsm.onDisk) return this.#options.sizes.of(replica);
+    // Masters split shards of objects by size. A snapshot may be far behind, and the log grows with one busy object.
+    const { machine } = rsm;
+    const estimate = machine !== undefined && ESTIMATE_BYTES in machine ? machine[ESTIMATE_BYTES] : undefined;
+    if (typeof estimate === "function") return estimate.call(machine);
     return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
   }
 }

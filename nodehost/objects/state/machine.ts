@@ -14,10 +14,11 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
-import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
+import { ESTIMATE_BYTES, HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
+import { MemoryTable } from "../table/memory-table.js";
 import { Answers } from "./answers.js";
 import {
   applyAttemptBatch,
@@ -569,6 +570,11 @@ export abstract class ShardMachine {
 }
 
 export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
+  [ESTIMATE_BYTES](): number {
+    const tables = Object.values(this.data.tables);
+    return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.estimateBytes() : 0), 0);
+  }
+
   update(entries: readonly SmEntry[]): readonly Result[] {
     return this.applyAll(entries);
   }

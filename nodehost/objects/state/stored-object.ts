@@ -123,6 +123,7 @@ export const ROW_KIND: ValueKind<string> = {
   encode: bytesOfRow,
   decode: (_prefix, _key, bytes) => latin1Of(bytes),
   sizeOf: ({ length }) => length,
+  isSizeExact: true,
   heapSizeOf: ({ length }) => length,
 };
 

@@ -6,8 +6,16 @@ import type { Table, TableView, ValueKind } from "./port.js";
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
+/** Below this size a table is not sampled. */
+const SMALL_BYTES = 1_000_000;
+/** Limits of the sample of one prefix. */
+const SAMPLE = { entries: 256, bytes: 1_000_000 };
+/** Its multiples spread evenly between 0 and 1, wherever they stop. */
+const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 
 interface Prefix<Value> {
+  /** The sum of the lengths of the keys and of `sizeOf` of the values. */
+  bytes: number;
   readonly values: Map<string, Value>;
   readonly order: SortedKeys;
 }
@@ -32,15 +40,17 @@ export class MemoryTable<Value> implements Table<Value> {
   set(prefix: string, key: string, value: Value): boolean {
     let found = this.#prefixes.get(prefix);
     if (found === undefined) {
-      found = { values: new Map(), order: new SortedKeys() };
+      found = { bytes: 0, values: new Map(), order: new SortedKeys() };
       this.#prefixes.set(prefix, found);
     }
     const { values, order } = found;
+    const before = values.get(key);
     if (this.#sum !== undefined) {
-      this.#sum = (this.#sum - this.#hashOf(prefix, key, values.get(key)) + this.#hashOf(prefix, key, value)) | 0;
+      this.#sum = (this.#sum - this.#hashOf(prefix, key, before) + this.#hashOf(prefix, key, value)) | 0;
     }
-    const { size } = values;
-    if (values.set(key, value).size === size) return false;
+    found.bytes += this.#kind.sizeOf(value) - (before === undefined ? -key.length : this.#kind.sizeOf(before));
+    values.set(key, value);
+    if (before !== undefined) return false;
     order.add(key);
     return true;
   }
@@ -50,6 +60,7 @@ export class MemoryTable<Value> implements Table<Value> {
     const value = found?.values.get(key);
     if (found === undefined || value === undefined) return false;
     if (this.#sum !== undefined) this.#sum = (this.#sum - this.#hashOf(prefix, key, value)) | 0;
+    found.bytes -= key.length + this.#kind.sizeOf(value);
     found.values.delete(key);
     found.order.delete(key);
     // A restored replica has no empty prefix either, so both keep the same order of prefixes.
@@ -63,6 +74,28 @@ export class MemoryTable<Value> implements Table<Value> {
 
   counts(): Map<string, number> {
     return new Map([...this.#prefixes].map(([prefix, { values }]) => [prefix, values.size]));
+  }
+
+  /** Estimates the encoded size of all keys and values, in a time that does not grow with their number. */
+  estimateBytes(): number {
+    let sum = 0;
+    for (const prefix of this.#prefixes.values()) {
+      const needsSample = this.#kind.isSizeExact !== true && prefix.bytes >= SMALL_BYTES;
+      sum += needsSample ? Math.min(prefix.bytes, this.#sampledBytes(prefix)) : prefix.bytes;
+    }
+    return sum;
+  }
+
+  /** `sizeOf` may grow with every change, so it makes busy values look large. */
+  #sampledBytes({ values, order }: Prefix<Value>): number {
+    let [entries, bytes] = [0, 0];
+    while (entries < SAMPLE.entries && bytes < SAMPLE.bytes) {
+      entries += 1;
+      const key = order.near((entries * GOLDEN_RATIO) % 1) ?? "";
+      const value = values.get(key);
+      if (value !== undefined) bytes += key.length + this.#kind.encode(value).length;
+    }
+    return Math.round((values.size * bytes) / entries);
   }
 
   prefetch(): undefined {

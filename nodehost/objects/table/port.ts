@@ -46,6 +46,8 @@ export interface ValueKind<Value> {
   decode(prefix: string, key: string, bytes: Uint8Array): Value;
   /** Estimate of the encoded size, which grows when the value does. */
   sizeOf(value: Value): number;
+  /** Set if `sizeOf` is the encoded size itself. */
+  readonly isSizeExact?: true;
   /** Estimate of the memory of a decoded value. It may take as long as decoding does. */
   heapSizeOf(value: Value): number;
   /** The work of `hash` in bytes, for values whose hash is too costly to calculate at every change. */
