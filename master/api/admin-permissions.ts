@@ -20,6 +20,7 @@ export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
   createShard: "operate",
   createKeyspace: "operate",
   changeKeyspace: "operate",
+  splitShard: "operate",
   updateShard: "operate",
   holdShard: "operate",
   moveReplica: "operate",

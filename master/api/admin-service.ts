@@ -47,6 +47,7 @@ import {
   setScheduler,
   updateShard,
 } from "./shard-orders.js";
+import { splitShard } from "./split-shard.js";
 
 /** Timeout of dashboard queries that are forwarded to the leader. */
 const LOOK_TIMEOUT_MS = 5_000;
@@ -170,6 +171,7 @@ type Orders =
   | "holdShard"
   | "moveReplica"
   | "moveLeader"
+  | "splitShard"
   | "recoverShards"
   | "restoreShards"
   | "adoptShard"
@@ -214,6 +216,7 @@ function orders(
     holdShard: forwarder.atLeader(MASTER_SERVICE.holdShard, leading, (r, own) => holdShard(at(own), r)),
     moveReplica: forwarder.atLeader(MASTER_SERVICE.moveReplica, leading, (r, own) => moveReplica(sure(own), r)),
     moveLeader: forwarder.atLeader(MASTER_SERVICE.moveLeader, leading, (r, own) => moveLeader(sure(own), r)),
+    splitShard: forwarder.atLeader(MASTER_SERVICE.splitShard, leading, (r, own) => splitShard(sure(own), r)),
     updateShard: forwarder.atLeader(MASTER_SERVICE.updateShard, leading, (r, own) => updateShard(sure(own), own, r)),
     deleteShard: forwarder.atLeader(MASTER_SERVICE.deleteShard, leading, (r, own) => deleteShard(sure(own), r)),
     setHostState: async (request, context) => {

@@ -3,23 +3,31 @@
  * an interrupted call leaves nothing to clean up.
  */
 
+import { builtinApps } from "../../nodehost/apps/index.js";
 import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
+  checkSupported,
   copyStateOf,
   defaultAfterCreation,
   defaultAfterDeletion,
+  growthOf,
+  isSplitOpen,
+  KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   type MasterView,
+  openSplits,
+  retiredShardsOf,
+  retirementOf,
   type ShardDefaults,
   type ShardSpec,
   slotsByShard,
   slotsOf,
 } from "../db/index.js";
-import { placeChange } from "../plan/index.js";
+import { explainGrowth, firstShardCount, forecastGrowth, type PlanView, placeChange } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
@@ -27,7 +35,6 @@ import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "
 import type { OrderContext } from "./host-orders.js";
 
 const SHARDS_DEFAULT = 16;
-const SHARDS_MAX = 1_024;
 /** Leaves room for the suffixes of the shards' names. */
 const NAME_MAX = 120;
 
@@ -54,8 +61,12 @@ export async function createKeyspace(
   settings: ReplicaSettings,
   request: CreateRequest,
 ) {
-  const spec = specOf(request, view.db, settings);
-  const shardIds = shardIdsOf(request);
+  const isAuto = request.defaulted?.includes("shards") === true;
+  const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
+  const spec = specOf({ ...request, defaulted }, view.db, settings);
+  if (isAuto) checkAuto(view.db, spec);
+  const isChosen = isAuto && request.shardIds.length === 0;
+  const shardIds = shardIdsOf(isChosen ? { ...request, shards: firstShardCount(view, spec) } : request);
   const known = view.db.keyspaces.has(spec.name);
   if (view.db.keyspaces.get(spec.name)?.isCopy === true) {
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
@@ -67,11 +78,26 @@ export async function createKeyspace(
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
     plan.unshift(`${shardIds.length} shards of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`);
   }
+  if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
   if (request.dryRun) return { created: false, plan };
-  await master.store.commit({ kind: "createKeyspace", spec, shardIds, atMs: env.wallClockMs() });
+  await master.store.commit({
+    kind: "createKeyspace",
+    spec,
+    shardIds,
+    ...(isAuto && { isAuto }),
+    atMs: env.wallClockMs(),
+  });
   master.loop.poke();
   const record = master.store.view().keyspaces.get(spec.name);
-  return { keyspace: record === undefined ? null : shown(leading, record), created: !known, plan };
+  const now = { ...leading, view: master.loop.view() ?? view };
+  return { keyspace: record === undefined ? null : shown(now, record), created: !known, plan };
+}
+
+function checkAuto(db: MasterView, { app }: ShardSpec): void {
+  checkSupported(db, "setWantedShards");
+  if (builtinApps().some(({ name }) => name === app)) {
+    throw invalid(`shards is auto, but app ${app} has no objects, and only shards of objects can be split`);
+  }
 }
 
 function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
@@ -106,8 +132,12 @@ function shardIdsOf({ shards, shardIds }: CreateRequest): readonly number[] {
     return shardIds;
   }
   const count = shards === 0 ? SHARDS_DEFAULT : shards;
-  if (count > SHARDS_MAX) throw invalid(`shards is ${count}, expected 1 to ${SHARDS_MAX}`);
+  checkCount(count);
   return new Array<number>(count).fill(0);
+}
+
+function checkCount(count: number): void {
+  if (count > KEYSPACE_SHARDS_MAX) throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
 }
 
 /** Rejects with DL_ERR_KEYSPACE_NOT_FOUND if a name is given and unknown. */
@@ -123,6 +153,9 @@ interface ChangeRequest extends Audit, ShardDefaults {
   readonly fields: readonly string[];
   readonly dryRun: boolean;
   readonly force: boolean;
+  /** 0 = auto. */
+  readonly shards: number;
+  readonly allowPause: boolean;
 }
 
 /** Number of shards whose objections a refusal quotes. */
@@ -130,12 +163,48 @@ const OBJECTIONS_SHOWN = 3;
 
 /**
  * Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_INVALID_ARGUMENT, DL_ERR_UNSAFE if there are not enough hosts (unless
- * forced), or DL_ERR_VERSION below feature level 3.
+ * forced) or a split would pause for long (unless allowed), or DL_ERR_VERSION below feature level 3, for shards 4.
  */
 export async function changeKeyspace({ env, master, view }: OrderContext, leading: Leading, request: ChangeRequest) {
-  const { name, dryRun, force } = request;
-  const record = keyspaceOf(leading, name);
+  const record = keyspaceOf(leading, request.name);
   const members = namedMembers(request);
+  const atMs = env.wallClockMs();
+  const changes = [
+    ...(Object.keys(members).length > 0 ? [changeOfMembers(view, record, request, members)] : []),
+    ...(request.fields.includes("shards") ? [changeOfShards(view, record, request)] : []),
+  ];
+  const plan = changes.flatMap((change) => change.plan);
+  if (request.dryRun) return { plan };
+  for (const { command } of changes) await master.store.commit({ ...command, atMs });
+  master.loop.poke();
+  return { plan };
+}
+
+function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeRequest) {
+  const { name, shards, dryRun, allowPause: allowsPause } = request;
+  const wanted = shards === 0 ? "auto" : shards;
+  checkCount(shards);
+  if (wanted !== "auto" && wanted < record.ranges.length) {
+    throw invalid(`shards is ${wanted}, but keyspace ${name} has ${record.ranges.length}, and shards cannot be merged`);
+  }
+  if (wanted === "auto" && allowsPause) {
+    throw invalid("auto never accepts a long pause: split a large shard with drumline shard split --allow-pause");
+  }
+  const { obstacle, lines, against } = forecastGrowth(view, record, wanted);
+  if (obstacle !== undefined) throw new OpError(obstacle.code, obstacle.text);
+  const isRefused = against !== "" && !allowsPause;
+  if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
+  const command = { kind: "setWantedShards", keyspace: name, wanted, allowsPause, reason: auditText(request) } as const;
+  return { plan: isRefused ? [...lines, `refused: ${against}`] : lines, command };
+}
+
+function changeOfMembers(
+  view: PlanView,
+  record: KeyspaceRecord,
+  request: ChangeRequest,
+  members: Partial<ShardDefaults>,
+) {
+  const { name, dryRun, force } = request;
   const spec = { ...record.spec, ...members };
   checkSpec(spec);
   const lines: string[] = [];
@@ -152,17 +221,14 @@ export async function changeKeyspace({ env, master, view }: OrderContext, leadin
   const risk = against === "" ? [] : [`${force ? "forced despite this risk" : "refused"}: ${against}`];
   const what = Object.entries(members).map(([field, value]) => `${field} ${JSON.stringify(value)}`);
   const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...quorumAdvice(spec)];
-  if (dryRun) return { plan };
   const reason = `${what.join(", ")}: ${auditText(request)}`;
-  await master.store.commit({ kind: "changeKeyspace", keyspace: name, members, reason, atMs: env.wallClockMs() });
-  master.loop.poke();
-  return { plan };
+  return { plan, command: { kind: "changeKeyspace", keyspace: name, members, reason } as const };
 }
 
 function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   const { fields } = request;
-  const expected = `expected some of ${MEMBER_FIELDS.join(", ")}`;
-  const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
+  const expected = `expected some of ${MEMBER_FIELDS.join(", ")}, shards`;
+  const unknown = fields.find((field) => field !== "shards" && !MEMBER_FIELDS.some((known) => known === field));
   if (unknown !== undefined) throw invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
   if (fields.length === 0) throw invalid(`nothing to change is named, ${expected}`);
   const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
@@ -180,6 +246,7 @@ export async function deleteKeyspace({ env, master }: OrderContext, leading: Lea
   const { name, deleteShards: deletesShards, dryRun } = request;
   const { ranges } = keyspaceOf(leading, name);
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
+  shardIds.push(...retiredShardsOf(leading.view.db, name));
   const fate = deletesShards ? "are deleted with all objects" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
   plan.push(...defaultAfterDeletion(leading.view.db, name));
@@ -192,6 +259,11 @@ export async function deleteKeyspace({ env, master }: OrderContext, leading: Lea
 
 /** Refuses to delete a shard whose keyspace would then have slots without a shard. Throws DL_ERR_REJECTED. */
 export function checkNotInKeyspace(db: MasterView, shardId: number): void {
+  const split = retirementOf(db, shardId);
+  if (split !== undefined && (split.keyspace !== "" || isSplitOpen(split))) {
+    const what = `shard ${shardId} is retired, and forwards the calls of clients that do not know of its split`;
+    throw new OpError("DL_ERR_REJECTED", `${what}: it is deleted with its keyspace`);
+  }
   const slots = slotsByShard(db.keyspaces).get(shardId);
   if (slots === undefined) return;
   const what = `shard ${shardId} has slots of keyspace ${slots.keyspace}`;
@@ -211,5 +283,18 @@ function shown(leading: Leading, record: KeyspaceRecord) {
   const shards = slotsOf(record).map(([shardId, { firstSlot, lastSlot }]) => {
     return { firstSlot, lastSlot, shardId, ...stateOfShard(leading, shardId) };
   });
-  return { name, app, voters, nonVotings, witnesses, placement: [...placement], shards, createdAtMs, copy };
+  const members = { voters, nonVotings, witnesses, placement: [...placement] };
+  return { name, app, ...members, shards, createdAtMs, copy, ...growthShown(leading.view, record) };
+}
+
+function growthShown(view: PlanView, record: KeyspaceRecord) {
+  const { wanted, failures } = growthOf(record);
+  return {
+    wantedShards: wanted === "auto" ? 0 : wanted,
+    autoShards: wanted === "auto",
+    retiredShardIds: retiredShardsOf(view.db, record.name),
+    splitOperationId: openSplits(view.db).find(({ keyspace }) => keyspace === record.name)?.splitId ?? 0,
+    failedSplits: failures,
+    growth: explainGrowth(view, record),
+  };
 }

@@ -1,7 +1,7 @@
 /**
  * All changes of shard 0 are made by these commands. Encoding: version u8, kind u8, body. The bytes stay in the Raft
  * log of shard 0, so new kinds are only appended, and a changed body needs a new version. Version 2 is used only for
- * specs that version 1 cannot represent.
+ * specs and keyspaces that version 1 cannot represent.
  *
  * Commands contain their preconditions (expected step, attempt, lineage, config change index), because a proposal of a
  * former leader may be committed after those of its successor.
@@ -52,6 +52,7 @@ import {
   writeRecoveryCommand,
 } from "./recovery-commands.js";
 import { isScrubCommand, SCRUB_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
+import { isSplitCommand, SPLIT_READERS, type SplitCommand, writeSplitCommand } from "./splits.js";
 import type {
   HostFacts,
   MasterLimits,
@@ -151,7 +152,8 @@ export type Command =
   | LifeCommand
   | OperatorCommand
   | RecoveryCommand
-  | ScrubCommand;
+  | ScrubCommand
+  | SplitCommand;
 
 export interface ConfirmEntry {
   readonly shardId: ShardId;
@@ -203,11 +205,14 @@ const KINDS: readonly Kind[] = [
   "setMasterReplacement",
   "recordBackup",
   "setBackupSchedule",
+  "beginSplit",
+  "publishSplit",
+  "endSplit",
+  "setWantedShards",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {
-  const version =
-    "spec" in command && !isKeyspaceCommand(command) && !isCopyCommand(command) ? specVersion(command.spec) : 1;
+  const version = versionOf(command);
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
   else if (isCopyCommand(command)) writeCopyCommand(w, command);
@@ -216,13 +221,27 @@ export function encodeCommand(command: Command): Uint8Array {
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
   else if (isRecoveryCommand(command)) writeRecoveryCommand(w, command);
   else if (isScrubCommand(command)) writeScrubCommand(w, command);
+  else if (isSplitCommand(command)) writeSplitCommand(w, command);
   else writeBody(w, command, version);
   return w.finish();
 }
 
+function versionOf(command: Command): RecordVersion {
+  if (command.kind === "createKeyspace") return command.isAuto === true ? 2 : 1;
+  if (command.kind === "createCopy") return command.firstSlots === undefined ? 1 : 2;
+  return "spec" in command ? specVersion(command.spec) : 1;
+}
+
 type OwnCommand = Exclude<
   Command,
-  BackupCommand | CopyCommand | KeyspaceCommand | LifeCommand | OperatorCommand | RecoveryCommand | ScrubCommand
+  | BackupCommand
+  | CopyCommand
+  | KeyspaceCommand
+  | LifeCommand
+  | OperatorCommand
+  | RecoveryCommand
+  | ScrubCommand
+  | SplitCommand
 >;
 
 function writeBody(w: ByteWriter, c: OwnCommand, version: RecordVersion): void {
@@ -411,4 +430,5 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
   ...OPERATOR_READERS,
   ...RECOVERY_READERS,
   ...SCRUB_READERS,
+  ...SPLIT_READERS,
 };

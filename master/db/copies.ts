@@ -9,7 +9,7 @@
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
-import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
+import { type RecordVersion, readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
 
@@ -23,6 +23,8 @@ export type CopyCommand =
       readonly isKeyspace: boolean;
       /** Identifies the backup and the part of it. */
       readonly source: string;
+      /** One for each place. Default: equal ranges. Version 2 of the command, from feature level 4 on. */
+      readonly firstSlots?: readonly number[];
       readonly atMs: number;
     }
   /** `shardId` is the first shard of the copy. */
@@ -65,21 +67,28 @@ export function writeCopyCommand(w: ByteWriter, c: CopyCommand): void {
     writeSpec(w, c.spec, 2);
     writeList(w, c.places, writePlace);
     w.u8(c.isKeyspace ? 1 : 0).text(c.source);
+    if (c.firstSlots !== undefined) writeList(w, c.firstSlots, (to, slot) => to.u32(slot));
   } else if (c.kind === "finishCopy") w.u64(c.shardId).text(c.reason);
   else w.text(c.keyspace).text(c.name).text(c.reason);
   w.u64(c.atMs);
 }
 
-type Readers = { readonly [K in CopyCommand["kind"]]: (r: ByteReader) => Extract<CopyCommand, { readonly kind: K }> };
+type Readers = {
+  readonly [K in CopyCommand["kind"]]: (
+    r: ByteReader,
+    version: RecordVersion,
+  ) => Extract<CopyCommand, { readonly kind: K }>;
+};
 
 /** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
 export const COPY_READERS: Readers = {
-  createCopy: (r) => ({
+  createCopy: (r, version) => ({
     kind: "createCopy",
     spec: readSpec(r, 2),
     places: readList(r, readPlace),
     isKeyspace: r.bool(),
     source: r.text(),
+    ...(version === 2 && { firstSlots: readList(r, (from) => from.u32()) }),
     atMs: r.u64(),
   }),
   finishCopy: (r) => ({ kind: "finishCopy", shardId: r.u64(), reason: r.text(), atMs: r.u64() }),

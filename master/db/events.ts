@@ -7,6 +7,7 @@ import { type CopyCommand, isCopyCommand } from "./copies.js";
 import { isKeyspaceCommand, type KeyspaceCommand } from "./keyspaces.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
+import type { SplitCommand } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { HostRecord, Operation, Severity } from "./types.js";
 
@@ -121,6 +122,24 @@ function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult): NewEvent | un
       return event(c.atMs, "warning", "keyspace.deleted", { subject: "", text });
     }
   }
+}
+
+/** `state` is that after the command. */
+export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | undefined {
+  if (c.kind === "setWantedShards") {
+    const text = `keyspace ${c.keyspace}: shards ${c.wanted}: ${c.reason}`;
+    return event(c.atMs, "info", "keyspace.changed", { subject: "", text });
+  }
+  const split = state.splits.get(c.shardId);
+  if (split === undefined) return undefined;
+  const tell = (kind: string, text: string): NewEvent =>
+    event(c.atMs, "info", kind, { subject: `shard:${c.shardId}`, text: `operation ${split.splitId} split${text}` });
+  if (c.kind === "beginSplit") return tell("operation.opened", `: ${c.reason}`);
+  const tookMs = Math.max(0, c.atMs - split.begunAtMs);
+  if (split.stage === "undone") return tell("shard.thawed", `: the shard runs again after ${tookMs} ms`);
+  if (split.stage === "done") return tell("operation.done", ` done after ${tookMs} ms`);
+  const halves = split.children.map((to) => `slots ${to.firstSlot}-${to.lastSlot} to shard ${to.shardId}`);
+  return tell("shard.split", ` in keyspace ${split.keyspace}: ${halves.join(", ")}`);
 }
 
 function copyEvent(c: CopyCommand, { id }: CommandResult): NewEvent | undefined {

@@ -2,14 +2,15 @@
  * Keyspaces: the records that say which shard has which slots, and the commands that change them. update-keyspaces.ts
  * applies these commands.
  *
- * Invariants: the ranges of a keyspace cover every slot once, and never change their bounds. A range whose shard is
- * created keeps this shard, because the objects are there.
+ * Invariants: the ranges of a keyspace cover every slot once. A range whose shard is created keeps its bounds and this
+ * shard, because the objects are there, until a split replaces it by two (splits.ts).
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { firstSlotOf, SLOTS } from "../../shared/codec/slots.js";
 import type { ShardSlots } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
+  type RecordVersion,
   readDefaults,
   readList,
   readPlace,
@@ -19,8 +20,11 @@ import {
   writePlace,
   writeSpec,
 } from "./records.js";
+import type { Growth } from "./splits.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaPlace, ShardDefaults, ShardSpec } from "./types.js";
+
+export const KEYSPACE_SHARDS_MAX = 1_024;
 
 export interface KeyspaceRecord {
   readonly name: string;
@@ -30,6 +34,8 @@ export interface KeyspaceRecord {
   readonly createdAtMs: number;
   /** Set for a copy from a backup (copies.ts). */
   readonly isCopy?: true;
+  /** Absent until the keyspace is to grow, because masters below feature level 4 cannot store it. See `growthOf`. */
+  readonly growth?: Growth;
 }
 
 /** Slots that belong to one shard, from `firstSlot` up to the next range. */
@@ -46,6 +52,8 @@ export type KeyspaceCommand =
       readonly spec: ShardSpec;
       /** One for each range. 0: a new shard; otherwise an existing shard that already has the objects of the range. */
       readonly shardIds: readonly ShardId[];
+      /** Masters choose the number of shards from now on. Version 2 of the command, from feature level 4 on. */
+      readonly isAuto?: true;
       readonly atMs: number;
     }
   /** Creates the missing shard of one range. Ids are assigned when the command is applied. */
@@ -88,6 +96,15 @@ export function isKeyspaceCommand(c: { readonly kind: string }): c is KeyspaceCo
 /** Splits the slots into ranges of equal size, one per shard. */
 export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
   return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOf(i, shardIds.length), shardId }));
+}
+
+export function growthOf({ growth, ranges }: KeyspaceRecord): Growth {
+  return growth ?? { createdShards: ranges.length, wanted: 0, allowsPause: false, failures: 0, failedAtMs: 0 };
+}
+
+/** True if these are the first slots of ranges that cover every slot once. */
+export function areFirstSlots(firstSlots: readonly number[]): boolean {
+  return firstSlots[0] === 0 && firstSlots.every((slot, i) => slot < (firstSlots[i + 1] ?? SLOTS));
 }
 
 /** The ranges of a keyspace with both ends, in order, each with its shard (0 = not created yet). */
@@ -151,15 +168,19 @@ function readSomeMembers(r: ByteReader): Partial<ShardDefaults> {
 }
 
 type Readers = {
-  readonly [K in KeyspaceCommand["kind"]]: (r: ByteReader) => Extract<KeyspaceCommand, { readonly kind: K }>;
+  readonly [K in KeyspaceCommand["kind"]]: (
+    r: ByteReader,
+    version: RecordVersion,
+  ) => Extract<KeyspaceCommand, { readonly kind: K }>;
 };
 
 /** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
 export const KEYSPACE_READERS: Readers = {
-  createKeyspace: (r) => ({
+  createKeyspace: (r, version) => ({
     kind: "createKeyspace",
     spec: readSpec(r, 2),
     shardIds: readList(r, (from) => from.u64()),
+    ...(version === 2 && { isAuto: true }),
     atMs: r.u64(),
   }),
   createKeyspaceShard: (r) => ({

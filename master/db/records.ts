@@ -40,6 +40,7 @@ const OPERATION_KINDS: readonly OperationKind[] = [
   "move",
   "promote",
   "recover",
+  "split",
 ];
 const STEP_KINDS: readonly StepKind[] = [
   "create",
@@ -50,6 +51,9 @@ const STEP_KINDS: readonly StepKind[] = [
   "remove",
   "addWitness",
   "goOnAlone",
+  "freeze",
+  "createChildren",
+  "handOver",
 ];
 const STATES: readonly OperationState[] = ["open", "done", "canceled", "failed"];
 const SEVERITIES: readonly Severity[] = ["info", "warning", "alert"];

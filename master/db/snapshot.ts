@@ -12,7 +12,7 @@ import { hex32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
-import { readKeyspace, writeKeyspace } from "./keyspaces.js";
+import { growthOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
 import { readReplacement, writeReplacement } from "./master-replacement.js";
 import {
   readDefaults,
@@ -30,6 +30,7 @@ import {
   writeScheduler,
   writeShard,
 } from "./records.js";
+import { readGrowth, readSplit, writeGrowth, writeSplit } from "./splits.js";
 import { MasterState, type MasterView } from "./state.js";
 import type { Operation } from "./types.js";
 import { readQuarantine, writeQuarantine } from "./update-scrub.js";
@@ -57,6 +58,9 @@ const SECTION = {
   masterReplacement: 14,
   backups: 15,
   lastOnlyKeyspace: 16,
+  growth: 17,
+  split: 18,
+  formerSlots: 19,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -107,6 +111,14 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   if (masterReplacement !== undefined) yield [SECTION.masterReplacement, each([masterReplacement], writeReplacement)];
   if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
   if (view.lastOnlyKeyspace !== "") yield [SECTION.lastOnlyKeyspace, [(w) => void w.text(view.lastOnlyKeyspace)]];
+  const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
+  yield [SECTION.growth, each(growing, (w, keyspace) => writeGrowth(w.text(keyspace.name), growthOf(keyspace)))];
+  yield [SECTION.split, each(view.splits.values(), writeSplit)];
+  const former = view.formerSlots.entries();
+  yield [
+    SECTION.formerSlots,
+    each(former, (w, [id, { firstSlot, lastSlot }]) => void w.u64(id).u32(firstSlot).u32(lastSlot)),
+  ];
 }
 
 /** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
@@ -213,14 +225,6 @@ export class SnapshotDecoder {
         state.quarantines.set(quarantine.shardId, quarantine);
         break;
       }
-      case SECTION.keyspace: {
-        const keyspace = readKeyspace(r);
-        state.keyspaces.set(keyspace.name, keyspace);
-        break;
-      }
-      case SECTION.copy:
-        this.#markCopy(r.text());
-        break;
       case SECTION.spentKey:
         state.spendKey(r.u64(), r.text());
         break;
@@ -244,6 +248,33 @@ export class SnapshotDecoder {
         this.#ended = true;
         break;
       default:
+        this.#keyspaceSection(section, r);
+    }
+  }
+
+  #keyspaceSection(section: number, r: ByteReader): void {
+    const state = this.#state;
+    switch (section) {
+      case SECTION.keyspace: {
+        const keyspace = readKeyspace(r);
+        state.keyspaces.set(keyspace.name, keyspace);
+        break;
+      }
+      case SECTION.copy:
+        this.#addToKeyspace(r.text(), { isCopy: true });
+        break;
+      case SECTION.growth:
+        this.#addToKeyspace(r.text(), { growth: readGrowth(r) });
+        break;
+      case SECTION.split: {
+        const split = readSplit(r);
+        state.splits.set(split.shardId, split);
+        break;
+      }
+      case SECTION.formerSlots:
+        state.formerSlots.set(r.u64(), { firstSlot: r.u32(), lastSlot: r.u32() });
+        break;
+      default:
         throw new MalformedError(`snapshot section ${section}`);
     }
   }
@@ -256,10 +287,10 @@ export class SnapshotDecoder {
     this.#state.putShard(shard, operation);
   }
 
-  #markCopy(name: string): void {
+  #addToKeyspace(name: string, part: Pick<KeyspaceRecord, "isCopy" | "growth">): void {
     const keyspace = this.#state.keyspaces.get(name);
-    if (keyspace === undefined) throw new MalformedError("snapshot has a copy without its keyspace");
-    this.#state.keyspaces.set(name, { ...keyspace, isCopy: true });
+    if (keyspace === undefined) throw new MalformedError(`snapshot has a part of keyspace ${name} without the rest`);
+    this.#state.keyspaces.set(name, { ...keyspace, ...part });
   }
 
   #head(r: ByteReader): void {

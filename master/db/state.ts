@@ -13,6 +13,7 @@ import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
 import { Sharing } from "./sharing.js";
+import type { SlotBounds, SplitRecord } from "./splits.js";
 import { type ReadonlyTable, Table } from "./table.js";
 import {
   DEFAULT_LIMITS,
@@ -58,6 +59,10 @@ export interface MasterView {
   /** Number of deleted shards in `shards`. */
   readonly tombstones: number;
   readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
+  /** By the id of the parent. */
+  readonly splits: ReadonlyTable<ShardId, SplitRecord>;
+  /** The slots of shards that have outlived a keyspace with unequal ranges, for the next keyspace that takes them. */
+  readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /** The keyspace that was the only one when another was last added; "" if none. It may be deleted. */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
@@ -95,6 +100,8 @@ export class MasterState {
   events: readonly EventRecord[] = [];
   readonly hosts = new Table<HostId, HostRecord>();
   readonly keyspaces = new Table<string, KeyspaceRecord>();
+  readonly splits = new Table<ShardId, SplitRecord>();
+  readonly formerSlots = new Table<ShardId, SlotBounds>();
   readonly quarantines = new Table<ShardId, Quarantine>();
   readonly #operations = new Table<number, Operation>();
   readonly #shards = new Table<ShardId, ShardRecord>();
@@ -197,6 +204,8 @@ export class MasterState {
       shards: this.#shards.freeze(),
       tombstones: this.#tombstones,
       keyspaces: this.keyspaces.freeze(),
+      splits: this.splits.freeze(),
+      formerSlots: this.formerSlots.freeze(),
       lastOnlyKeyspace: this.lastOnlyKeyspace,
       operations: this.#operations.freeze(),
       quarantines: this.quarantines.freeze(),

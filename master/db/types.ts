@@ -127,7 +127,7 @@ export interface Scheduler {
  * create: start the initial members. makeUp: add a voter. replace: add a voter, then remove one. addNonVoting,
  * addWitness: add such a member. remove: remove a member. move: like replace, but for a healthy member, to improve
  * placement or balance. promote: make a non-voting member a voter. recover: continue with one survivor after a loss of
- * quorum, on an operator's command.
+ * quorum, on an operator's command. split: give the shard's objects to two new shards (splits.ts).
  */
 export type OperationKind =
   | "create"
@@ -138,7 +138,8 @@ export type OperationKind =
   | "addWitness"
   | "move"
   | "promote"
-  | "recover";
+  | "recover"
+  | "split";
 export type StepKind =
   | "create"
   | "addNonVoting"
@@ -147,12 +148,15 @@ export type StepKind =
   | "promote"
   | "remove"
   | "addWitness"
-  | "goOnAlone";
+  | "goOnAlone"
+  | "freeze"
+  | "createChildren"
+  | "handOver";
 export type OperationState = "open" | "done" | "canceled" | "failed";
 
 export interface OperationStep {
   readonly kind: StepKind;
-  /** All initial members for `create`; otherwise exactly one replica. */
+  /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
   readonly targets: readonly ReplicaPlace[];
   /** The membership on which this step is based. Set at the start of each attempt. */
   readonly expectedLineage: number;

@@ -2,11 +2,9 @@
 import { isIdText, specProblem } from "./check.js";
 import { type CopyCommand, copyStateOf, isRestoring, restoringKey } from "./copies.js";
 import { rememberOnlyKeyspace } from "./default-keyspace.js";
-import { equalRanges } from "./keyspaces.js";
+import { areFirstSlots, equalRanges, growthOf, KEYSPACE_SHARDS_MAX } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import type { MasterState } from "./state.js";
-
-const SHARDS_MAX = 1_024;
 
 type Of<K extends CopyCommand["kind"]> = Extract<CopyCommand, { readonly kind: K }>;
 
@@ -41,8 +39,14 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     return shardId;
   });
   const { name } = spec;
+  const ranges = equalRanges(shardIds).map((range, at) => ({
+    ...range,
+    firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
+  }));
+  const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
+  // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
   if (isKeyspace)
-    state.keyspaces.set(name, { name, spec, ranges: equalRanges(shardIds), createdAtMs: atMs, isCopy: true });
+    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthOf(record) });
   return ok(shardIds[0]);
 }
 
@@ -53,9 +57,12 @@ function createProblem(state: MasterState, c: Of<"createCopy">): CommandResult |
   if (!isKeyspace && state.names.has(name)) return refused("DL_ERR_SHARD_EXISTS", `a shard has the name ${name}`);
   const problem = name === "" || !isIdText(source) ? "the copy needs a name and a source" : specProblem(spec);
   if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
-  const most = isKeyspace ? SHARDS_MAX : 1;
+  const most = isKeyspace ? KEYSPACE_SHARDS_MAX : 1;
   if (places.length < 1 || places.length > most) {
     return refused("DL_ERR_INVALID_ARGUMENT", `${places.length} shards, expected 1 to ${most}`);
+  }
+  if (c.firstSlots !== undefined && (c.firstSlots.length !== places.length || !areFirstSlots(c.firstSlots))) {
+    return refused("DL_ERR_INVALID_ARGUMENT", "each shard needs a first slot, and they must rise from 0");
   }
   const unfit = places.find(({ hostId, dataSetId }) => {
     const host = state.hosts.get(hostId);

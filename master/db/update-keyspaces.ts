@@ -4,16 +4,24 @@
  * Invariants: a shard belongs to at most one range of one keyspace. A range gets a shard once, in the command that
  * creates the shard, so that two masters never create two shards for one range.
  */
+import { SLOTS } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { specProblem } from "./check.js";
 import { rememberOnlyKeyspace } from "./default-keyspace.js";
-import { equalRanges, type KeyspaceCommand, type KeyspaceRecord } from "./keyspaces.js";
+import {
+  equalRanges,
+  growthOf,
+  KEYSPACE_SHARDS_MAX,
+  type KeyspaceCommand,
+  type KeyspaceRecord,
+  type SlotRange,
+  slotsOf,
+} from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
+import { retiredShardsOf, retirementOf } from "./splits.js";
 import type { MasterState } from "./state.js";
-import type { ShardSpec } from "./types.js";
+import { closed } from "./update-operations.js";
 import { createShard, sameSpec, tombstoneShard, updateSpec } from "./update-shards.js";
-
-const SHARDS_MAX = 1_024;
 
 type Of<K extends KeyspaceCommand["kind"]> = Extract<KeyspaceCommand, { readonly kind: K }>;
 
@@ -30,28 +38,75 @@ export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): Co
   }
 }
 
-function createKeyspace(state: MasterState, { spec, shardIds, atMs }: Of<"createKeyspace">): CommandResult {
+function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandResult {
+  const { spec, shardIds, atMs } = c;
   const { name } = spec;
   const known = state.keyspaces.get(name);
   if (known !== undefined) {
-    return isAsWanted(known, spec, shardIds) ? ok() : refused("DL_ERR_KEYSPACE_EXISTS", name);
+    return isAsWanted(state, known, c) ? ok() : refused("DL_ERR_KEYSPACE_EXISTS", name);
   }
   const problem = name === "" ? "the keyspace needs a name" : specProblem(spec);
   if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
-  if (shardIds.length < 1 || shardIds.length > SHARDS_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${shardIds.length} shards, expected 1 to ${SHARDS_MAX}`);
+  if (shardIds.length < 1 || shardIds.length > KEYSPACE_SHARDS_MAX) {
+    return refused("DL_ERR_INVALID_ARGUMENT", `${shardIds.length} shards, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   }
   const refusal = givenShardsProblem(state, spec.app, shardIds);
   if (refusal !== undefined) return refusal;
+  const ranges = rangesOf(state, shardIds);
+  if (ranges === undefined) {
+    const what = "the shards come from a keyspace with unequal ranges: name all of them, in the order of their slots";
+    return refused("DL_ERR_INVALID_ARGUMENT", what);
+  }
   rememberOnlyKeyspace(state);
-  state.keyspaces.set(name, { name, spec, ranges: equalRanges(shardIds), createdAtMs: atMs });
+  const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
+  const growth = { ...growthOf(record), wanted: c.isAuto ? "auto" : 0 } as const;
+  // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
+  const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
+  state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
+  for (const shardId of shardIds) state.formerSlots.delete(shardId);
+  takeAncestors(state, name, shardIds);
   return ok();
 }
 
+/** Undefined if the slots that the shards had before do not cover every slot once. */
+function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): SlotRange[] | undefined {
+  if (!shardIds.some((shardId) => formerSlots.has(shardId))) return equalRanges(shardIds);
+  const ranges: SlotRange[] = [];
+  let firstSlot = 0;
+  for (const shardId of shardIds) {
+    const former = formerSlots.get(shardId);
+    if (former?.firstSlot !== firstSlot) return undefined;
+    ranges.push({ firstSlot, shardId });
+    firstSlot = former.lastSlot + 1;
+  }
+  return firstSlot === SLOTS ? ranges : undefined;
+}
+
+/** The retired shards from which these come belong to their keyspace. */
+function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly ShardId[]): void {
+  const family = new Set(shardIds);
+  for (const split of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {
+    if (!split.children.some(({ shardId }) => family.has(shardId))) continue;
+    family.add(split.shardId);
+    state.splits.set(split.shardId, { ...split, keyspace });
+  }
+}
+
 /** True if the command only repeats the one that created the keyspace. */
-function isAsWanted({ spec, ranges }: KeyspaceRecord, wanted: ShardSpec, shardIds: readonly ShardId[]): boolean {
-  const isRange = (shardId: ShardId, i: number): boolean => shardId === 0 || shardId === ranges[i]?.shardId;
-  return sameSpec(spec, wanted) && ranges.length === shardIds.length && shardIds.every(isRange);
+function isAsWanted(
+  state: MasterState,
+  known: KeyspaceRecord,
+  { spec, shardIds, isAuto }: Of<"createKeyspace">,
+): boolean {
+  const { createdShards, wanted } = growthOf(known);
+  const isOwn = (shardId: ShardId, i: number): boolean =>
+    shardId === 0 ||
+    (known.ranges.length === createdShards
+      ? shardId === known.ranges[i]?.shardId
+      : known.ranges.some((range) => range.shardId === shardId) ||
+        retirementOf(state, shardId)?.keyspace === known.name);
+  const isCount = isAuto ? wanted === "auto" : shardIds.length === createdShards || shardIds.length === wanted;
+  return sameSpec(known.spec, spec) && isCount && shardIds.every(isOwn);
 }
 
 function givenShardsProblem(state: MasterState, app: string, shardIds: readonly ShardId[]): CommandResult | undefined {
@@ -61,6 +116,7 @@ function givenShardsProblem(state: MasterState, app: string, shardIds: readonly 
   for (const shardId of given) {
     const shard = state.shards.get(shardId);
     if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+    if (retirementOf(state, shardId)) return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
     if (shard.spec.app !== app) {
       return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} has app ${shard.spec.app}, the keyspace ${app}`);
     }
@@ -94,7 +150,7 @@ function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): 
 function changeKeyspace(state: MasterState, c: Of<"changeKeyspace">): CommandResult {
   const keyspace = state.keyspaces.get(c.keyspace);
   if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
-  const shards = keyspace.ranges.flatMap(({ shardId }) => state.shards.get(shardId) ?? []);
+  const shards = shardIdsOf(state, keyspace).flatMap((shardId) => state.shards.get(shardId) ?? []);
   for (const { spec } of [keyspace, ...shards]) {
     const problem = specProblem({ ...spec, ...c.members });
     if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", `${spec.name}: ${problem}`);
@@ -108,9 +164,32 @@ function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandRes
   const keyspace = state.keyspaces.get(c.keyspace);
   if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   state.keyspaces.delete(c.keyspace);
-  if (!c.deletesShards) return ok();
-  for (const { shardId } of keyspace.ranges) {
+  if (!c.deletesShards) return releaseShards(state, keyspace, c.atMs);
+  for (const shardId of shardIdsOf(state, keyspace)) {
     tombstoneShard(state, { kind: "tombstoneShard", shardId, reason: c.reason, atMs: c.atMs });
+  }
+  return ok();
+}
+
+/** With the retired ones. */
+function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): ShardId[] {
+  return [...ranges.map(({ shardId }) => shardId), ...retiredShardsOf(state, name)];
+}
+
+/** Makes ordinary shards of those of a deleted keyspace. */
+function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: number): CommandResult {
+  for (const split of [...state.splits.values()]) {
+    if (split.keyspace !== keyspace.name) continue;
+    state.splits.set(split.shardId, { ...split, keyspace: "" });
+    const [shard, operation] = [state.shards.get(split.shardId), state.operations.get(split.splitId)];
+    if (split.stage !== "preparing" || shard === undefined || operation === undefined) continue;
+    closed(state, operation, { state: "canceled", note: "the keyspace is deleted", atMs });
+    state.putShard({ ...shard, operationId: 0 });
+  }
+  const equal = equalRanges(keyspace.ranges.map(({ shardId }) => shardId));
+  if (keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot)) return ok();
+  for (const [shardId, { firstSlot, lastSlot }] of slotsOf(keyspace)) {
+    if (shardId !== 0) state.formerSlots.set(shardId, { firstSlot, lastSlot });
   }
   return ok();
 }

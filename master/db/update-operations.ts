@@ -6,6 +6,7 @@ import { clip } from "./check.js";
 import type { Command } from "./commands.js";
 import { NEW_REPLICA } from "./commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
+import { abortSplit } from "./split-outcome.js";
 import type { MasterState } from "./state.js";
 import type { Operation, OperationNote, OperationStep, ReplicaPlace, ShardRecord } from "./types.js";
 
@@ -70,6 +71,7 @@ function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): Shar
 function stepsProblem(state: MasterState, c: Open): CommandResult | undefined {
   if (c.operation === "create") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is created by createShard");
   if (c.operation === "recover") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is recovered by recoverShards");
+  if (c.operation === "split") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is split by beginSplit");
   if (c.steps.length < 1 || c.steps.length > STEPS_MAX) {
     return refused("DL_ERR_INVALID_ARGUMENT", `${c.steps.length} steps, expected 1 to ${STEPS_MAX}`);
   }
@@ -133,6 +135,8 @@ export function finishOperation(state: MasterState, c: Finish): CommandResult {
 }
 
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {
+  // A split says nothing about the members. Its keyspace counts its failures.
+  if (operation.kind === "split") return shard.failure;
   // The removal of a failed operation's leftovers does not reset the failure count.
   if (c.state === "done" && operation.kind !== "remove") return undefined;
   if (c.state !== "failed") return shard.failure;
@@ -153,12 +157,14 @@ export function targetOf(operation: Operation, kind: OperationStep["kind"]): Rep
 
 type OperationEnd = Pick<Finish, "state" | "note" | "atMs">;
 
-/** Moves an operation into the history. The caller must remove it from its shard. */
+/** Moves an operation into the history. The caller must remove it from its shard. Aborts an unpublished split. */
 export function closed(state: MasterState, operation: Operation, end: OperationEnd): void {
   const { note, atMs } = end;
   const history = noted(operation, atMs, `${end.state}: ${note}`);
   const ended: Operation = { ...operation, state: end.state, note: clip(note), updatedAtMs: atMs, history };
   state.history = [...state.history.slice(1 - ENDED_MAX), ended];
+  const split = state.splits.get(operation.shardId);
+  if (split?.splitId === operation.operationId && split.stage === "preparing") abortSplit(state, split, atMs);
 }
 
 function noted(operation: Operation, atMs: number, text: string): readonly OperationNote[] {

@@ -76,6 +76,9 @@ function cancelOperation(
   if (operation.kind === "create") {
     return refused("DL_ERR_REJECTED", `operation ${c.operationId} makes a new shard: delete the shard instead`);
   }
+  if (operation.kind === "split" && state.splits.get(shard.shardId)?.stage === "published") {
+    return refused("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
+  }
   const newcomer = targetOf(operation, "promote");
   if (newcomer !== undefined && shard.confirmed?.voters.has(newcomer.replicaId) === true) {
     const what = `replica ${newcomer.replicaId} votes already, only the old one is still to go`;

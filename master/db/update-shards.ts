@@ -130,6 +130,8 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   if (operation !== undefined) {
     closed(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
   }
+  state.splits.delete(c.shardId);
+  state.formerSlots.delete(c.shardId);
   state.putShard({ ...shard, tombstone: true, operationId: 0, failure: undefined });
   return ok(c.shardId);
 }

@@ -9,12 +9,13 @@ import { applyBackupCommand } from "./backups.js";
 import { clip, isReplicaId } from "./check.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
 import { isCopyCommand } from "./copies.js";
-import { before, eventOf } from "./events.js";
+import { before, eventOf, splitEvent } from "./events.js";
 import { isKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand } from "./life-commands.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
+import { isSplitCommand } from "./splits.js";
 import type { MasterState } from "./state.js";
 import { applyCopyCommand } from "./update-copies.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
@@ -25,6 +26,7 @@ import { applyOperatorCommand, drainChange } from "./update-operator.js";
 import { applyRecoveryCommand } from "./update-recovery.js";
 import { applyScrubCommand } from "./update-scrub.js";
 import { confirmMembership, createShard, tombstoneShard, updateSpec } from "./update-shards.js";
+import { applySplitCommand } from "./update-splits.js";
 
 /** Decodes and applies one entry of shard 0's log. */
 export function applyBytes(state: MasterState, bytes: Uint8Array): CommandResult {
@@ -43,7 +45,8 @@ export function applyCommand(state: MasterState, command: Command): CommandResul
   state.revision += 1;
   const was = before(state, command);
   const result = dispatch(state, command);
-  const event = result.code === "ok" ? eventOf(command, result, was) : undefined;
+  if (result.code !== "ok") return result;
+  const event = isSplitCommand(command) ? splitEvent(command, state) : eventOf(command, result, was);
   if (event !== undefined) appendEvent(state, { kind: "appendEvent", ...event });
   return result;
 }
@@ -110,6 +113,7 @@ function dispatch(state: MasterState, command: Command): CommandResult {
     default:
       if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
       if (isCopyCommand(command)) return applyCopyCommand(state, command);
+      if (isSplitCommand(command)) return applySplitCommand(state, command);
       if (isScrubCommand(command)) return applyScrubCommand(state, command);
       if (isLifeCommand(command)) return applyLifeCommand(state, command);
       return isRecoveryCommand(command) ? applyRecoveryCommand(state, command) : applyOperatorCommand(state, command);

@@ -47,6 +47,8 @@ export interface LoopOptions {
   readonly promoteMasters: () => Promise<void>;
   /** Raises the feature level when all masters support a higher one, at most to `hostsLevel` (feature-level.ts). */
   readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
+  /** See PlanView. Default: never. */
+  readonly isBackingUp?: () => boolean;
   readonly config: PlanConfig;
   readonly deploymentId: number;
   /** Maximum time between two cycles. */
@@ -269,6 +271,7 @@ export class LeaderLoop {
       leaderOrders: this.#leaderOrders.open(image),
       givenUp: this.#givenUp,
       planner: this.#planner,
+      isBackingUp: this.#options.isBackingUp?.(),
       wallClockMs: env.wallClockMs(),
     };
   }

@@ -185,6 +185,7 @@ export class Master {
     const ofMasters = {
       promoteMasters: () => this.emptyMasters.advance().then(() => this.spares.advance()),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
+      isBackingUp: () => this.backups.running !== undefined,
     };
     const onStep = options.onStep ?? (() => {});
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });

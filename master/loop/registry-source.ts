@@ -8,11 +8,14 @@ import type { RegistryShard, RegistryView } from "../../shared/types/control.js"
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
 import {
+  boundsOfSplit,
   defaultKeyspaceOf,
   type HostRecord,
   isRestoring,
   type KeyspaceRecord,
   type MasterView,
+  openSplits,
+  retirementOf,
   type ShardRecord,
   slotsByShard,
 } from "../db/index.js";
@@ -43,6 +46,8 @@ export class Registry {
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
   /** Keyspaces as `news` last saw them; undefined before its first call. */
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
+  /** The open splits that `news` has published. */
+  #splitIds: readonly number[] = [];
   /** The keyspaces in creation and the default one, as `news` last published them. */
   #named = namedIn({});
 
@@ -76,9 +81,10 @@ export class Registry {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
     for (const shardId of underWay) if (!this.#underWay.has(shardId)) this.#underWay.set(shardId, undefined);
     for (const shardId of this.#ofChangedKeyspaces(db)) this.#underWay.set(shardId, undefined);
-    const news: ShardId[] = [];
+    const news = this.#ofNewSplits(db);
+    for (const shardId of news) this.#underWay.set(shardId, db.shards.get(shardId));
     for (const [shardId, published] of this.#underWay) {
-      if (news.length === SHARDS_PER_NEWS) break;
+      if (news.length >= SHARDS_PER_NEWS) break;
       const shard = db.shards.get(shardId);
       if (shard !== published) {
         this.#underWay.set(shardId, shard);
@@ -86,6 +92,14 @@ export class Registry {
       } else if (!underWay.has(shardId)) this.#underWay.delete(shardId);
     }
     return news;
+  }
+
+  /** A parent and its children are published in one part, and before all other news, because calls wait for them. */
+  #ofNewSplits(db: MasterView): ShardId[] {
+    const published = openSplits(db).filter(({ stage }) => stage === "published");
+    const fresh = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
+    this.#splitIds = published.map(({ splitId }) => splitId);
+    return fresh.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
   }
 
   /** A copy appears, changes its name and replaces a deleted keyspace without any operation. */
@@ -178,6 +192,7 @@ function shardsOf({ db, image, fresh }: RegistrySource, shardIds: Iterable<Shard
     const claim = image.leaderOf(shardId, fresh);
     const own = isRestoring(shard) ? undefined : slots.get(shardId);
     const isCopy = own !== undefined && db.keyspaces.get(own.keyspace)?.isCopy === true;
+    const split = retirementOf(db, shardId);
     shards.push({
       shardId,
       name: shard.spec.name,
@@ -187,6 +202,7 @@ function shardsOf({ db, image, fresh }: RegistrySource, shardIds: Iterable<Shard
       leaderTerm: claim?.info.term ?? 0,
       replicas: replicasOf(shard),
       ...(own === undefined ? {} : isCopy ? { copySlots: own } : { slots: own }),
+      ...(split?.keyspace && { retiredSlots: { keyspace: split.keyspace, ...boundsOfSplit(split) } }),
     });
   }
   return shards;

@@ -56,7 +56,7 @@ export class PlanContext {
   }
 
   #count(operation: Operation): void {
-    if (operation.kind === "create" || operation.kind === "recover") return;
+    if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     const joins = targetOf(operation, "join");
     if (joins !== undefined) bump(this.#incoming, joins.hostId);
     if (operation.kind !== "move") {

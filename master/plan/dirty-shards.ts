@@ -57,6 +57,7 @@ export class DirtyShards {
     for (const shardId of changed) this.#open.add(shardId);
     for (const shardId of changedKeys(before.shards, db.shards)) this.#open.add(shardId);
     for (const shardId of changedKeys(before.quarantines, db.quarantines)) this.#open.add(shardId);
+    for (const shardId of changedKeys(before.splits, db.splits)) this.#open.add(shardId);
     const end = Math.min(db.nextShardId, this.#swept + this.#sweep);
     for (let shardId = this.#swept; shardId < end; shardId++) this.#open.add(shardId);
     this.#swept = end === db.nextShardId ? 0 : end;

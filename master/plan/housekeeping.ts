@@ -59,7 +59,7 @@ function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaI
 
 export interface HousekeepingRequest {
   readonly ctx: PlanContext;
-  readonly shard: ShardRecord;
+  readonly shard: Pick<ShardRecord, "shardId">;
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
   readonly text: string;

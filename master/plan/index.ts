@@ -30,6 +30,8 @@ export {
   shardLoss,
   silentMemberHosts,
 } from "./repair/survivors.js";
+export { firstShardCount } from "./split/auto-shards.js";
+export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
 export { successorsOf } from "./successors.js";
 export {
   derivePlanConfig,

@@ -9,7 +9,14 @@
  * plans nothing; DetectorView describes the other restrictions.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import { type Command, type ConfirmEntry, isReplicaId, membersOfShard, type ShardRecord } from "../db/index.js";
+import {
+  type Command,
+  type ConfirmEntry,
+  isReplicaId,
+  membersOfShard,
+  openSplits,
+  type ShardRecord,
+} from "../db/index.js";
 import { balance } from "./balance/balance.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { PlanContext } from "./context.js";
@@ -22,6 +29,7 @@ import { type Backlog, backlogNotes } from "./repair/backlog.js";
 import { commit } from "./repair/host-requests.js";
 import { isQuiet } from "./settled.js";
 import { passShard, type ShardPass } from "./shard-rules.js";
+import { growKeyspaces } from "./split/growth.js";
 import type { Plan, PlannedAction, PlanView, Reason, ShardStatus } from "./types.js";
 
 const SHARDS_PER_SLICE = 64;
@@ -75,9 +83,10 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
       if (i % WISHES_PER_SLICE === 0) yield;
     }
     notDone.push(...backlogNotes(view, backlog, ctx.repairsOpen, repairsMaxOf(view)));
-    const missing = yield* missingShards(ctx);
-    opened.push(...missing.actions);
-    notDone.push(...missing.notDone);
+    for (const more of [yield* missingShards(ctx), growKeyspaces(ctx)]) {
+      opened.push(...more.actions);
+      notDone.push(...more.notDone);
+    }
   }
   const ordered = orderedLeaders(ctx);
   notDone.push(...ordered.notDone);
@@ -92,7 +101,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   yield;
   if (view.planner?.problem) notDone.push({ shardId: 0, text: view.planner.problem });
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
-  const balanced = yield* balance(ctx, wanting.length > 0 || ctx.repairsOpen > 0);
+  const balanced = yield* balance(ctx, wanting.length > 0 || ctx.repairsOpen > 0 || isSplitting(view, opened));
   notDone.push(...balanced.notDone);
   const actions: PlannedAction[] = [
     ...news,
@@ -121,6 +130,12 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const counts = { healthyShards: living - ailing, ailingShards: ailing, unavailableShards: unavailable };
   const coverage = { led: living - leaderless, shards: living };
   return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory };
+}
+
+/** A move would delay the next split, and copy objects that are about to be divided. */
+function isSplitting({ db }: PlanView, opened: readonly PlannedAction[]): boolean {
+  const begins = opened.some((action) => action.kind === "commit" && action.command.kind === "beginSplit");
+  return begins || openSplits(db).some(({ splitId }) => db.operations.has(splitId));
 }
 
 interface Passed {

@@ -8,6 +8,7 @@ import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import type { ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
+import { isInSplit } from "./split/split-steps.js";
 
 export function isQuiet(ctx: PlanContext, shard: ShardRecord): boolean {
   const { confirmed: m, spec } = shard;
@@ -19,7 +20,7 @@ export function isQuiet(ctx: PlanContext, shard: ShardRecord): boolean {
   const { image } = ctx.view;
   if (image.countOf(shard.shardId) !== m.voters.size + m.nonVotings.size) return false;
   const leader = image.leaderOf(shard.shardId, ctx.fresh);
-  if (leader === undefined) return false;
+  if (leader === undefined || isInSplit(ctx, shard.shardId, leader)) return false;
   const { info, membership } = leader;
   if (info.configChangeIndex !== m.configChangeIndex || info.lineage !== m.lineage) return false;
   if (membership !== undefined && membership !== m && !(sameSize(membership, m) && sameIn(membership, m))) return false;

@@ -19,6 +19,7 @@ import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
 import { graceText, isLeaderStill, troubleLines } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-status.js";
+import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { isQuorumKnownLost, unheardLeader } from "./unheard.js";
 
@@ -58,6 +59,16 @@ const NOTHING: Omit<ShardPass, "shard" | "status"> = {
 };
 
 export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
+  const pass = passMembers(ctx, shard);
+  const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
+  if (split === undefined) return pass;
+  const both = (a: string, b: string): string => [a, b].filter((t) => t !== "").join("; ");
+  const doing = both(split.doing, pass.status.doing);
+  const status = { ...pass.status, doing, waiting: both(split.waiting, pass.status.waiting) };
+  return { ...pass, status, continues: [...split.actions, ...pass.continues] };
+}
+
+function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const { detector } = ctx.view;
   const restarting = detector.mayRestart ? restarts(ctx, shard) : NO_HOUSEKEEPING;
   const clearing = ctx.mayPlan ? zombies(ctx, shard) : NO_HOUSEKEEPING;
@@ -154,6 +165,7 @@ function firstMembership(ctx: PlanContext, shard: ShardRecord): ConfirmEntry["me
 
 function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): Step {
   const operation = ctx.view.db.operations.get(shard.operationId);
+  if (operation?.kind === "split") return IDLE;
   if (operation?.kind === "recover" && facts !== undefined) {
     return { wantedOperation: undefined, ...continueRecover(ctx, facts, operation) };
   }

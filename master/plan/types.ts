@@ -107,6 +107,8 @@ export interface PlanView {
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerAnswer | undefined;
+  /** This master is making a backup, which excludes splits. Default false. */
+  readonly isBackingUp?: boolean | undefined;
   /** Used for timestamps that people read, and for the end of maintenance. */
   readonly wallClockMs: number;
 }

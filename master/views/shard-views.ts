@@ -4,7 +4,7 @@ import { NONE } from "../../shared/lazy-list.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
-import { membersOfShard, type ShardRecord } from "../db/index.js";
+import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
 import { explainShard, type Plan, type PlanView, type ShardHealth, type ShardStatus } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import type { Sliced } from "./time-slices.js";
@@ -133,6 +133,17 @@ interface StateText {
  * created.
  */
 export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
+  const { state, reason } = stateOfMembers(view, shard, status);
+  const children = splitInto(view, shard.shardId);
+  if (children.length === 0) return { state, reason };
+  return { state, reason: `retired: split into shards ${children.join(" and ")}${reason && `; ${reason}`}` };
+}
+
+function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
+  return retirementOf(db, shardId)?.children.map((child) => child.shardId) ?? [];
+}
+
+function stateOfMembers(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   if (shard.tombstone) return { state: "tombstoned", reason: reasonOf(status) };
   // A shard has no confirmed leader while a newer membership is being confirmed, but its leader serves requests.
   const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
@@ -202,6 +213,7 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
     replicas,
     operationId,
     revision: shard.specRevision,
+    splitInto: splitInto(view, shardId),
     ...(load === undefined ? {} : { load }),
   };
 }

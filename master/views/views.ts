@@ -200,7 +200,7 @@ export function operationList(view: PlanView, plan: Plan, filter: OperationFilte
 function operationOf(view: PlanView, plan: Plan, operation: Operation) {
   const { operationId, shardId, kind, reason, state, step } = operation;
   const steps = operation.steps.map((s) => {
-    return `${s.kind} ${s.targets.map((t) => `replica ${t.replicaId} on ${t.hostId}`).join(", ")}`;
+    return `${s.kind} ${s.targets.map((t) => `replica ${t.replicaId} on ${t.hostId}`).join(", ")}`.trimEnd();
   });
   const endMs = state === "open" ? view.wallClockMs : operation.updatedAtMs;
   const ageMs = Math.max(0, Math.round(endMs - operation.createdAtMs));

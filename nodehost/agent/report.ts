@@ -7,6 +7,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
+import type { SplitObjects } from "../api/split-children.js";
 import type { FullestDisk } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoads } from "./shard-loads.js";
@@ -24,9 +25,15 @@ function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo 
   return { ...row, progress, load };
 }
 
+function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
+  const split = row.fault === "" ? objects?.splits?.splitOf(row.shardId) : undefined;
+  return split === undefined ? row : { split: { splitId: split.splitId, phase: split.phase }, ...row };
+}
+
 /** The part of a host that its report needs. */
 interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
+  readonly objects?: { readonly splits?: SplitObjects } | undefined;
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
   silentPeers(overMs: number): NodeHostInfo["silentPeers"];
 }
@@ -70,7 +77,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
     region: host.options.region ?? "",
     labels: host.options.labels ?? {},
     apps: [...context.apps.keys()],
-    clusterInfo: clusterInfo.map((row) => withLoad(row, context.loads)),
+    clusterInfo: clusterInfo.map((row) => withLoad(withSplit(row, host), context.loads)),
     logInfoIncluded: true,
     logInfo,
     silentPeers: host.silentPeers(context.peerSilenceMs ?? Number.POSITIVE_INFINITY),

@@ -14,6 +14,7 @@ import { uploadedPath } from "../api/uploads.js";
 import { type HostIdentity, writeDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
+import { createChildren, orderShard } from "./split-requests.js";
 
 const REMEMBERED_RESULTS = 4096;
 const STEP = { timeoutMs: 5_000 };
@@ -171,6 +172,12 @@ export class RequestExecutor {
         return this.#restore(shardId, action);
       case "joinWitness":
         return this.#joinWitness(shardId, action);
+      case "freeze":
+      case "thaw":
+      case "retire":
+        return orderShard(this.#options, shardId, action);
+      case "createChildren":
+        return createChildren(this.#options, action);
       case "stop":
         if (this.#holds(shardId, replicaId)) await host.stopReplica(shardId, replicaId);
         return;

@@ -57,6 +57,7 @@ import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
+import { type ChildrenOrder, type SplitObjects, storeChildren } from "./split-children.js";
 import {
   appMachine,
   checkStart,
@@ -76,6 +77,7 @@ import { cancellable, noLongerThan } from "./waiting.js";
 
 /** The objects of a host, as the host itself sees them. @internal */
 export interface AttachedObjects extends ObjectCalls {
+  readonly splits?: SplitObjects;
   /** Like `call` for each, but what they share is done once. Throws an OpError if it has begun none of them. */
   callAll(batch: CallBatch): void;
   /** For the host's next report to the masters. */
@@ -718,6 +720,19 @@ export abstract class HostCalls {
       raft.campaign(this.parts.env.now());
       replica.ready();
     }
+  }
+
+  /** Lets the replica campaign now, unless it has asked for votes already. @internal */
+  campaign(shardId: ShardId): void {
+    const replica = this.calls.running(shardId);
+    if (!replica.serving || replica.raft.role === "candidate") return;
+    replica.raft.campaign(this.parts.env.now());
+    replica.ready();
+  }
+
+  /** Stores the replicas of the shards that a split makes, without starting them. @internal */
+  storeChildren(objects: SplitObjects, order: ChildrenOrder): Promise<void> {
+    return storeChildren(this.parts, objects, order);
   }
 
   /** @internal Applied index of the local replica. DL_ERR_SHARD_NOT_FOUND. */

@@ -49,6 +49,21 @@ export interface ClusterInfo {
   readonly load?: ShardLoad | undefined;
   /** Set while the replica runs and does not keep up with its shard. Hosts before 0.4 do not report it. */
   readonly trouble?: ApplyTrouble | undefined;
+  /** Set for every running replica of objects. Hosts before 0.4 do not report it. */
+  readonly split?: SplitReport | undefined;
+}
+
+/** The index is the number in messages and in the state of a shard: append only. */
+export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born"] as const;
+
+/** See docs/internals/splitting.md. Only an open shard takes commands. */
+export type SplitPhase = (typeof SPLIT_PHASES)[number];
+
+/** The part that a shard has in a split, as far as a replica has applied. */
+export interface SplitReport {
+  /** The last split of which it has had an order; 0 if there was none. */
+  readonly splitId: number;
+  readonly phase: SplitPhase;
 }
 
 /** Why a replica that runs does not apply the entries of its shard in time. */
@@ -264,11 +279,11 @@ export interface RequestFence {
 }
 
 /**
- * The `controlLevel` that hosts of this version report. Level 3 (version 0.1.0) has all requests up to `goOnAlone`, and
- * level 4 adds `restore`. A host cannot decode an unknown kind of request, so each new kind needs a new level, and
+ * The `controlLevel` that hosts of this version report. Level 3 (version 0.1.0) has all requests up to `goOnAlone`,
+ * level 4 adds `restore`, and level 5 those of splits. A host cannot decode an unknown kind of request, so each new kind needs a new level, and
  * masters must send it only to hosts that report that level.
  */
-export const CONTROL_LEVEL = 4;
+export const CONTROL_LEVEL = 5;
 
 export type HostAction =
   /** First start of an initial member. */
@@ -304,6 +319,26 @@ export type HostAction =
       /** Minimum lineage of the new membership. */
       readonly lineage: number;
     }
+  /** Orders to a shard of objects, which this replica proposes. */
+  | { readonly kind: "freeze" | "thaw"; readonly replicaId: ReplicaId; readonly splitId: number }
+  | {
+      readonly kind: "retire";
+      readonly replicaId: ReplicaId;
+      readonly splitId: number;
+      readonly children: readonly { readonly shardId: ShardId; readonly firstSlot: number }[];
+    }
+  /**
+   * First start of the replicas of new shards, which are made from this host's sealed replica of their parent. The
+   * request and `replicaId` are those of the first child, so that an order to the parent does not wait for it.
+   */
+  | {
+      readonly kind: "createChildren";
+      readonly replicaId: ReplicaId;
+      readonly parentShardId: ShardId;
+      readonly splitId: number;
+      readonly settings: ReplicaSettings;
+      readonly children: readonly NewChild[];
+    }
   /** Transfers the leadership from this host's replica to another voter. */
   | { readonly kind: "transferLeader"; readonly replicaId: ReplicaId }
   | {
@@ -324,6 +359,18 @@ export type HostAction =
   | { readonly kind: "stop"; readonly replicaId: ReplicaId }
   /** Stops a replica that is not a member, if necessary, and deletes its data. */
   | { readonly kind: "removeData"; readonly replicaId: ReplicaId };
+
+/** The replica of a new shard that a split makes on one host. */
+export interface NewChild {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  readonly membership: Membership;
+  /** Both ends are included. */
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+  /** This replica campaigns at once. The others wait for an election timeout. */
+  readonly leadsFirst: boolean;
+}
 
 /** A request of a master to one host. Delivered at least once, idempotent, fenced. */
 export interface HostRequest {
@@ -441,6 +488,8 @@ export interface RegistryShard {
   readonly slots?: ShardSlots;
   /** In place of `slots` if the keyspace is a copy from a backup. Clients of version 0.2 do not see it. */
   readonly copySlots?: ShardSlots;
+  /** In place of `slots` after a split: the slots that the shard had. It forwards calls to the shards that have them. */
+  readonly retiredSlots?: ShardSlots;
 }
 
 /** The slots of a keyspace that belong to one shard, both ends included. */

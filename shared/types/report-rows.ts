@@ -27,6 +27,8 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
     was.fault === row.fault &&
     was.waiting === row.waiting &&
     was.trouble?.kind === row.trouble?.kind &&
+    was.split?.splitId === row.split?.splitId &&
+    was.split?.phase === row.split?.phase &&
     was.app === row.app &&
     // Lineage and config change index identify the members, so only presence is compared.
     (was.membership === undefined) === (row.membership === undefined) &&

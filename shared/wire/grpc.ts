@@ -124,6 +124,7 @@ export const MASTER_SERVICE = {
   }),
   restoreShards: unary("Master/RestoreShards", { request: v1.RestoreShardsRequest, reply: v1.RestoreShardsReply }),
   moveReplica: unary("Master/MoveReplica", { request: v1.MoveReplicaRequest, reply: v1.MoveReplicaReply }),
+  splitShard: unary("Master/SplitShard", { request: v1.SplitShardRequest, reply: v1.SplitShardReply }),
   moveLeader: unary("Master/MoveLeader", { request: v1.MoveLeaderRequest, reply: v1.MoveLeaderReply }),
   holdShard: unary("Master/HoldShard", { request: v1.HoldShardRequest, reply: v1.HoldShardReply }),
   acknowledgeLoss: unary("Master/AcknowledgeLoss", {

@@ -108,6 +108,7 @@ function shardFromWire(m: drumline.v1.RegistryShard.$Properties): RegistryShard 
     })),
     ...(m.slots ? { slots: slotsFromWire(m.slots) } : {}),
     ...(m.copySlots ? { copySlots: slotsFromWire(m.copySlots) } : {}),
+    ...(m.retiredSlots ? { retiredSlots: slotsFromWire(m.retiredSlots) } : {}),
   };
 }
 

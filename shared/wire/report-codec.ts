@@ -16,6 +16,7 @@ import type {
   NodeHostInfo,
   ShardLoad,
 } from "../types/control.js";
+import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
 import { FEATURE_LEVEL_MIN, UNTOLD_VERSION } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKETS } from "../types/report-sums.js";
@@ -251,6 +252,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
     trouble: c.trouble ?? null,
+    split: c.split ? { splitId: c.split.splitId, phase: SPLIT_PHASES.indexOf(c.split.phase) } : null,
   };
 }
 
@@ -283,7 +285,17 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     logEnd: logEnd.index === 0 ? undefined : logEnd,
     ...(m.load ? { load: shardLoadFromWire(m.load) } : {}),
     ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
+    ...(m.split ? { split: splitFromWire(m.split) } : {}),
   };
+}
+
+/** Shared by most replicas of objects. */
+const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
+
+function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
+  const [splitId, phase] = [uint(m.splitId, "splitId"), SPLIT_PHASES[m.phase ?? 0]];
+  if (phase === undefined) throw new MalformedError(`phase ${m.phase} of a split`);
+  return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
 }
 
 /** A kind of a later version is read as "stuck", for which masters replace nothing. */

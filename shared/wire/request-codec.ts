@@ -11,12 +11,13 @@ import type {
   HostAction,
   HostRequest,
   HostResult,
+  NewChild,
   ReplicaSettings,
   ReportReply,
   RequestFence,
 } from "../types/control.js";
 import { cut, list, name, optionalName, positive, present, text, uint } from "./check.js";
-import { membersFromWire, membersToWire } from "./membership-codec.js";
+import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
 import { bucketsFromWire } from "./report-codec.js";
 import { decodeMessage } from "./safe-reader.js";
 
@@ -120,6 +121,15 @@ function actionToWire(action: HostAction): drumline.v1.HostRequest.$Properties {
       const { replicaId, lineage, logEnd } = action;
       return { goOnAlone: { replicaId, lineage, lastIndex: logEnd.index, lastTerm: logEnd.term } };
     }
+    case "retire":
+      return { retire: { replicaId: action.replicaId, splitId: action.splitId, children: [...action.children] } };
+    case "createChildren": {
+      const { kind, ...fields } = action;
+      const children = action.children.map((child) => ({ ...child, membership: membershipToWire(child.membership) }));
+      return { [kind]: { ...fields, children } };
+    }
+    case "freeze":
+    case "thaw":
     case "join":
     case "restart":
     case "addNonVoting":
@@ -185,7 +195,47 @@ function actionFromWire(m: RequestMessage): HostAction {
     };
   }
   if (m.removeData) return { kind: "removeData", replicaId: positive(m.removeData.replicaId, "replicaId") };
+  return splitActionFromWire(m);
+}
+
+function splitActionFromWire(m: RequestMessage): HostAction {
+  const ids = (of: drumline.v1.SplitAction.$Properties) => {
+    return { replicaId: positive(of.replicaId, "replicaId"), splitId: positive(of.splitId, "splitId") };
+  };
+  if (m.freeze) return { kind: "freeze", ...ids(m.freeze) };
+  if (m.thaw) return { kind: "thaw", ...ids(m.thaw) };
+  if (m.retire) {
+    const children = list(m.retire.children, 2, "children").map(({ shardId, firstSlot }) => {
+      return { shardId: positive(shardId, "shardId"), firstSlot: uint(firstSlot, "firstSlot") };
+    });
+    return { kind: "retire", ...ids(m.retire), children };
+  }
+  if (m.createChildren) {
+    return {
+      kind: "createChildren",
+      ...ids(m.createChildren),
+      parentShardId: positive(m.createChildren.parentShardId, "parentShardId"),
+      settings: settingsFromWire(m.createChildren),
+      children: list(m.createChildren.children, 2, "children").map(childFromWire),
+    };
+  }
   throw new MalformedError("request without an action that this version knows");
+}
+
+function childFromWire(m: drumline.v1.NewChild.$Properties): NewChild {
+  const membership = membershipFromWire(present(m.membership, "membership"));
+  const replicaId = positive(m.replicaId, "replicaId");
+  if (!membership.voters.has(replicaId) && !membership.nonVotings.has(replicaId)) {
+    throw new MalformedError(`replica ${replicaId} is no member with data of its own shard`);
+  }
+  const slots = { firstSlot: uint(m.firstSlot, "firstSlot"), lastSlot: uint(m.lastSlot, "lastSlot") };
+  return {
+    shardId: positive(m.shardId, "shardId"),
+    replicaId,
+    membership,
+    ...slots,
+    leadsFirst: m.leadsFirst === true,
+  };
 }
 
 function memberFromWire(m: drumline.v1.MemberAction.$Properties) {

@@ -157,6 +157,11 @@ export class WorldModel {
         if (action.kind === "removeData") host.replicas.get(shardId)?.delete(action.replicaId);
         if (host.replicas.get(shardId)?.size === 0) host.replicas.delete(shardId);
         return "";
+      case "freeze":
+      case "thaw":
+      case "retire":
+      case "createChildren":
+        return "DL_ERR_INVALID_OPERATION";
       default:
         return this.#change(host, shardId, action);
     }

@@ -1,13 +1,16 @@
 /** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { appWith } from "../../../shared/types/storage.js";
 import { untilCreated, type WaitFlags, waits, withWaitFlags } from "../admin/creation-wait.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "../admin/orders.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
+import { growthLines, untilGrown } from "../admin/split.js";
 import type { Call, Run } from "../common/call.js";
 import { type Output, stateCell } from "../common/output.js";
-import { countIfGiven, given, type MemberFlags, membersOfFlags } from "../common/words.js";
+import { shardsOfFlag } from "../common/shard-count.js";
+import { given, type MemberFlags, membersOfFlags } from "../common/words.js";
 import { addCopyVerbs } from "./backup.js";
 import { addObjectVerbs } from "./object.js";
 
@@ -21,6 +24,9 @@ interface CreateFlags extends MemberFlags, WaitFlags {
 
 interface ChangeFlags extends MemberFlags, OrderFlags {
   readonly force?: boolean;
+  readonly shards?: string;
+  readonly allowPause?: boolean;
+  readonly wait?: boolean;
 }
 
 interface DeleteFlags extends OrderFlags {
@@ -40,7 +46,10 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects")
     .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
-    .option("--shards <number>", "number of shards, which can never be changed (default: 16)")
+    .option(
+      "--shards <number>",
+      "number of shards, which can be raised later; auto lets the masters choose (default: 16)",
+    )
     .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
@@ -54,7 +63,10 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
   keyspace
     .command("change <name>")
-    .description("change the members or the placement of all its shards; the masters apply it step by step")
+    .description("change the number, the members or the placement of its shards; the masters apply it step by step")
+    .option("--shards <number>", "split shards until there are so many; auto lets the masters choose")
+    .option("--allow-pause", "even if a split pauses its shard for more than 5 s")
+    .option("--wait", "wait until the keyspace has its shards")
     .option("--voters <number>", "voters per shard")
     .option("--non-voters <number>", "non-voting replicas per shard")
     .option("--witnesses <number>", "members per shard that vote and hold no data")
@@ -78,7 +90,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
 
 async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
-  const shards = given({ shards: countIfGiven("shards", flags.shards), existingShards: flags.existing });
+  const shards = given({ shards: shardsOfFlag(flags.shards), existingShards: flags.existing });
   const options = { app: appWith(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
   const { created, plan } = await admin.detailed.createKeyspace(name, options);
   if (output.json) output.object({ name, created, dryRun, plan });
@@ -119,6 +131,7 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
   const members = [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
   if (keyspace.copy !== undefined) output.line(COPY_TEXTS[keyspace.copy] ?? keyspace.copy);
+  for (const line of growthLines(keyspace)) output.line(line);
   output.line("");
   output.table(
     ["SLOTS", "SHARD", "STATE", "WHY"],
@@ -129,8 +142,18 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
 }
 
 async function changeKeyspace({ output, admin }: Call, name: string, flags: ChangeFlags): Promise<void> {
-  const change = { ...membersOfFlags(flags), force: flags.force === true, ...orderOf(flags) };
-  await tell(output, { name, dryRun: flags.dryRun === true, plan: await admin.changeKeyspace(name, change) });
+  const shards = shardsOfFlag(flags.shards);
+  if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
+    throw invalid(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
+  }
+  const growth = given({ shards, allowPause: flags.allowPause });
+  const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...orderOf(flags) };
+  const result = { name, dryRun: flags.dryRun === true, plan: await admin.changeKeyspace(name, change) };
+  await tell(output, result);
+  if (flags.wait !== true || result.dryRun) return;
+  const keyspace = await untilGrown({ output, admin }, name);
+  if (output.json) output.object(keyspace);
+  else output.line(`keyspace ${name} has ${keyspace.shards.length} shards`);
 }
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */

@@ -41,6 +41,7 @@ import {
   showStatus,
   waitForOperation,
 } from "../admin/show.js";
+import { type SplitFlags, splitShard } from "../admin/split.js";
 import type { Run } from "../common/call.js";
 import { idOf } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";
@@ -195,6 +196,11 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .option("--force", "even if it shares a zone, machine or label with more members there")
     .option("--wait", "wait until it has moved; exit with 1 if the move fails")
     .action((id: string, flags: MoveFlags) => run((call) => moveReplica(call, id, flags))());
+  planned(shard.command("split <shard>"))
+    .description("give the objects of a shard to two new shards; its calls wait meanwhile")
+    .option("--allow-pause", "even if its calls wait for more than 5 s")
+    .option("--wait", "wait until it is split; exit with 1 if the split is aborted")
+    .action((id: string, flags: SplitFlags) => run((call) => splitShard(call, id, flags))());
   planned(shard.command("lead <shard>"))
     .description(
       "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",

@@ -20,7 +20,7 @@ import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 
 /** The note with which a step begins. */
-const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
+export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   create: "creating the replicas",
   addNonVoting: "adding the new replica as a non-voting member",
   addWitness: "adding the witness",
@@ -29,6 +29,9 @@ const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   promote: "promoting the new replica to voter",
   remove: "removing the old member",
   goOnAlone: "the survivor continues alone",
+  freeze: "freezing the shard",
+  createChildren: "creating the two new shards",
+  handOver: "thawing the new shards, and retiring the old one",
 };
 
 interface RunningOperation {
@@ -105,8 +108,7 @@ function isDone(facts: ShardFacts, step: OperationStep | undefined): boolean {
       return role === "voter";
     case "remove":
       return role === undefined;
-    case "goOnAlone":
-    case "create":
+    default:
       return false;
   }
 }
@@ -286,8 +288,7 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
       if (first !== undefined) return first;
       return ask(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
-    case "goOnAlone":
-    case "create":
+    default:
       return acting(finish(ctx, operation, "failed", `a ${step.kind} step in a membership operation`), doing);
   }
 }

@@ -37,6 +37,7 @@ import type {
   AuditOptions,
   Backup,
   BackupOptions,
+  ChangeKeyspaceOptions,
   ChangeShardOptions,
   ChangeShardsOptions,
   ConfirmRecoveryOptions,
@@ -61,6 +62,8 @@ import type {
   ShardDefaults,
   ShardHold,
   ShardRef,
+  ShardSplit,
+  SplitShardOptions,
   WaitOptions,
   WorkLimits,
 } from "./master-types.js";
@@ -403,12 +406,46 @@ export class MasterClient {
 
   /**
    * Changes the desired members or placement of all shards of a keyspace, or of none if one change would be refused.
-   * Resolves to a description of what will happen. Rejects with DL_ERR_VERSION below feature level 3.
+   * With `shards` the masters split shards, one at a time; `waitForSplits` waits for that. Resolves to a description of
+   * what will happen. Rejects with DL_ERR_VERSION below feature level 3, and with `shards` below level 4.
    */
-  async changeKeyspace(name: string, options: ChangeShardsOptions): Promise<readonly string[]> {
+  async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
     const ask = this.#link.order(options, NAMES.changeKeyspace);
     const { name: _ofShard, ...change }: ChangeShardOptions = options;
-    return (await ask(MASTER_SERVICE.changeKeyspace, { ...changeOf(change), name })).plan;
+    const { shards, allowPause } = options;
+    if (shards !== "auto") checkCount("shards", shards, 1);
+    const members = changeOf(change);
+    const fields = shards === undefined || shards === null ? members.fields : [...members.fields, "shards"];
+    const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
+    return (await ask(MASTER_SERVICE.changeKeyspace, { ...members, ...growth, fields, name })).plan;
+  }
+
+  /**
+   * Gives the objects of a shard to two new shards. Its calls wait meanwhile. `waitForOperation` waits for the result. A
+   * repeated call names the same operation. Rejects with DL_ERR_UNSAFE if the pause would be long, and with
+   * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
+   */
+  async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
+    const ask = this.#link.order(options, NAMES.splitShard);
+    const shardId = await idOfShard(ask, shard);
+    const request = { shardId, allowPause: options?.allowPause === true, ...orderOf(options) };
+    return {
+      shardId,
+      ...pick(await ask(MASTER_SERVICE.splitShard, request), "operationId", "expectedPauseMs", "plan"),
+    };
+  }
+
+  /**
+   * Resolves when the keyspace has the shards that it should have, and no split is in progress. After `timeoutMs`
+   * (default 60,000) rejects with DL_ERR_TIMEOUT, which says what the masters wait for. They continue.
+   */
+  async waitForSplits(name: string, options?: WaitOptions<ManagedKeyspace>): Promise<ManagedKeyspace> {
+    checkQuery(this.#link.check, options, NAMES.wait);
+    return await this.#link.until(options, async () => {
+      const found = await this.keyspace(name, pollOf(options));
+      await options?.onProgress?.(found);
+      return found.growth === undefined ? { done: found } : { waits: found.growth };
+    });
   }
 
   /** Deletes a keyspace. Its shards stay as ordinary shards, unless `deleteShards` is true. */

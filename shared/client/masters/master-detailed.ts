@@ -163,11 +163,13 @@ export class DetailedMasterCalls {
     options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
     const ask = this.#link.order(options, { ...NAMES.createKeyspace, dryRun: true });
-    checkCount("shards", options.shards, 1);
     const { shards = 0, existingShards = [] } = options;
+    if (shards !== "auto") checkCount("shards", options.shards, 1);
     const app = appWith(options.app, options.storage);
     const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
-    const request = { name, app, ...membersToWire(options), shards, shardIds, dryRun: options.dryRun === true };
+    const members = membersToWire(options);
+    const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
+    const request = { name, app, ...members, ...count, shardIds, dryRun: options.dryRun === true };
     const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);
     return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
   }

@@ -47,7 +47,13 @@ export const NAMES = {
   acknowledge: { ...AUDIT, undo: true },
   cancel: { ...AUDIT, holdMs: true },
   plan: { ...CALL_OPTIONS, shard: true, dryRun: true },
-  changeKeyspace: { ...FORCED, ...MEMBERS } satisfies Names<Client.ChangeShardsOptions>,
+  changeKeyspace: {
+    ...FORCED,
+    ...MEMBERS,
+    shards: true,
+    allowPause: true,
+  } satisfies Names<Client.ChangeKeyspaceOptions>,
+  splitShard: { ...ORDER, allowPause: true } satisfies Names<Client.SplitShardOptions>,
   deleteKeyspace: { ...ORDER, deleteShards: true },
   shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
   operations: { ...CALL_OPTIONS, shard: true, finished: true },
@@ -63,6 +69,7 @@ export const NAMES = {
 
 const SWITCHES: ReadonlySet<string> = new Set([
   "force",
+  "allowPause",
   "reset",
   "deleteShards",
   "unhealthy",

@@ -36,8 +36,8 @@ export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCa
   readonly app: string;
   /** Where replicas keep the objects. It can be changed only through a backup. Default "memory". */
   readonly storage?: ObjectStorage;
-  /** Number of shards, which can never be changed. Default 16. */
-  readonly shards?: number;
+  /** Number of shards, which can be raised later and never lowered. With "auto" the masters choose it. Default 16. */
+  readonly shards?: number | "auto";
   /** Existing shards that already have the objects, in the order of their slots. Default: new shards. */
   readonly existingShards?: readonly ShardRef[];
 }
@@ -110,6 +110,29 @@ export interface ReplicaMove {
 
 /** Options of `changeShards`. Fields that are absent stay as they are. */
 export type ChangeShardsOptions = Omit<ChangeShardOptions, "name" | "revision">;
+
+/** Options of `splitShard`. */
+export interface SplitShardOptions extends OrderOptions {
+  /** Accepts a split that is expected to pause its shard for more than 5 s. Default false. */
+  readonly allowPause?: boolean;
+}
+
+/** The split of a shard. */
+export interface ShardSplit {
+  readonly shardId: number;
+  /** For `waitForOperation`; 0 in a dry run. */
+  readonly operationId: number;
+  /** For how long calls of the shard's objects are expected to wait, in milliseconds. */
+  readonly expectedPauseMs: number;
+  /** Description of what will happen. */
+  readonly plan: readonly string[];
+}
+
+/** Options of `changeKeyspace`. Fields that are absent stay as they are. */
+export interface ChangeKeyspaceOptions extends ChangeShardsOptions, SplitShardOptions {
+  /** The masters split shards until there are so many. With "auto" they choose the number. Shards are never merged. */
+  readonly shards?: number | "auto";
+}
 
 /** Options of changes to hosts. */
 export interface HostOrderOptions extends OrderOptions {

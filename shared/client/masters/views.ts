@@ -60,6 +60,8 @@ export interface ManagedShard {
    */
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
+  /** Set for a retired shard: the two shards that it was split into. It has no objects, and forwards calls. */
+  readonly splitInto?: readonly number[];
 }
 
 /** A keyspace, as the masters see it. */
@@ -73,6 +75,16 @@ export interface ManagedKeyspace {
   readonly placement: readonly string[];
   /** Set for a copy from a backup: "restoring" until its restore is complete, then "restored". */
   readonly copy?: string;
+  /** The masters split shards until there are so many, or choose the number. Absent unless that was asked for. */
+  readonly wantedShards?: number | "auto";
+  /** Shards that were split. Absent if there are none. */
+  readonly retiredShards?: readonly number[];
+  /** The operation of the split in progress, if there is one. */
+  readonly splitOperationId?: number;
+  /** Splits that were aborted since the last one that succeeded. Absent if there are none. */
+  readonly failedSplits?: number;
+  /** The split in progress, or why the next one waits. Absent if none is wanted. */
+  readonly growth?: string;
   /** In the order of their slots. */
   readonly shards: readonly {
     /** The range of its slots, both ends included. */
@@ -206,6 +218,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       copyBytes: r.copy?.totalBytes ?? 0,
       copyLeftMs: copyLeftMs(copyFromWire(r.copy)),
     })),
+    ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
   };
 }
 
@@ -282,6 +295,11 @@ export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKe
     witnesses: k.witnesses ?? 0,
     placement: k.placement ?? [],
     ...(k.copy ? { copy: k.copy } : {}),
+    ...(k.autoShards ? { wantedShards: "auto" } : k.wantedShards ? { wantedShards: k.wantedShards } : {}),
+    ...(k.retiredShardIds?.length ? { retiredShards: k.retiredShardIds } : {}),
+    ...(k.splitOperationId ? { splitOperationId: k.splitOperationId } : {}),
+    ...(k.failedSplits ? { failedSplits: k.failedSplits } : {}),
+    ...(k.growth ? { growth: k.growth } : {}),
     shards: (k.shards ?? []).map((shard) => ({
       firstSlot: shard.firstSlot ?? 0,
       lastSlot: shard.lastSlot ?? 0,

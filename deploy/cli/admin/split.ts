@@ -1,0 +1,45 @@
+/** `shard split`, and what `keyspace` shows of splits and waits for. */
+import type { ManagedKeyspace } from "../../../shared/client/index.js";
+import type { Call } from "../common/call.js";
+import { UNTIL_DONE } from "../common/output.js";
+import { Waiting } from "../common/waiting.js";
+import { type OrderFlags, orderOf, tell } from "./orders.js";
+import { waitForOperation } from "./show.js";
+
+export interface SplitFlags extends OrderFlags {
+  readonly allowPause?: boolean;
+  readonly wait?: boolean;
+}
+
+/** With --wait the exit code is 1 if the split is aborted. */
+export async function splitShard(
+  { output, admin }: Call,
+  shard: string,
+  flags: SplitFlags,
+): Promise<number | undefined> {
+  const dryRun = flags.dryRun === true;
+  const split = await admin.splitShard(shard, { allowPause: flags.allowPause === true, ...orderOf(flags) });
+  await tell(output, { ...split, dryRun });
+  if (dryRun) return undefined;
+  if (flags.wait === true) return await waitForOperation(output, admin, String(split.operationId));
+  output.note(`drumline op wait ${split.operationId} waits for its end`);
+  return undefined;
+}
+
+export async function untilGrown({ output, admin }: Pick<Call, "output" | "admin">, name: string) {
+  const waiting = new Waiting(output);
+  const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
+    if (growth !== undefined) waiting.progress(`${shards.length} shards; ${growth}`);
+  };
+  // The splits go on under the next leading master.
+  return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
+}
+
+export function growthLines({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
+  return [
+    ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),
+    ...(typeof wantedShards === "number" && wantedShards > shards.length ? [`it grows to ${wantedShards} shards`] : []),
+    ...(growth === undefined ? [] : [growth]),
+    ...(retiredShards === undefined ? [] : [`retired by splits: shards ${retiredShards.join(", ")}`]),
+  ];
+}

@@ -1,0 +1,49 @@
+/** An operator's split of one shard. The planner carries it out (master/plan/split). */
+import { OpError } from "../../shared/errors.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { retirementOf, slotsByShard } from "../db/index.js";
+import { orderHalving } from "../plan/index.js";
+import { type Audit, auditText } from "./audit.js";
+import type { OrderContext } from "./host-orders.js";
+
+interface SplitRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly dryRun: boolean;
+  readonly allowPause: boolean;
+}
+
+/**
+ * Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_REJECTED, DL_ERR_OPERATION_OPEN, DL_ERR_VERSION below feature level 4,
+ * and with DL_ERR_UNSAFE if the pause would be long, unless that is allowed.
+ */
+export async function splitShard({ master, view }: OrderContext, request: SplitRequest) {
+  const { shardId, dryRun, allowPause } = request;
+  const { db } = view;
+  if (db.shards.get(shardId)?.tombstone !== false) {
+    throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, or deleted`);
+  }
+  const known = db.splits.get(shardId);
+  if (known !== undefined && (known.stage === "preparing" || retirementOf(db, shardId) !== undefined)) {
+    const into = `split into shards ${known.children.map((child) => child.shardId).join(" and ")}`;
+    const plan = [
+      `shard ${shardId} ${known.stage === "done" ? "was" : "is being"} ${into} by operation ${known.splitId}`,
+    ];
+    return { operationId: dryRun ? 0 : known.splitId, expectedPauseMs: 0, plan };
+  }
+  const keyspace = db.keyspaces.get(slotsByShard(db.keyspaces).get(shardId)?.keyspace ?? "");
+  if (keyspace === undefined) {
+    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} belongs to no keyspace, so it has no slots to split`);
+  }
+  const { command, expectedPauseMs, lines, against } = orderHalving(view, {
+    keyspace,
+    shardId,
+    reason: auditText(request),
+  });
+  const isRefused = against !== "" && !allowPause;
+  if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  const plan = isRefused ? [...lines, `refused: ${against}`] : [...lines];
+  if (dryRun) return { operationId: 0, expectedPauseMs, plan };
+  const operationId = await master.store.commit(command);
+  master.loop.poke();
+  return { operationId, expectedPauseMs, plan };
+}

@@ -1,0 +1,211 @@
+/**
+ * Splits of shards: their records, and the commands that change them (docs/internals/splitting.md). update-splits.ts
+ * applies these commands.
+ *
+ *   preparing ─ publishSplit → published ─ endSplit → done
+ *       └ its operation ends → aborted ─── endSplit → undone
+ *
+ * Invariants: the children have no shard records and no slots before the publication, and the parent has no slots
+ * after it. A published split is never aborted. A keyspace has at most one split that is not done or undone.
+ */
+import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
+import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
+import type { Index, ShardId } from "../../shared/types/ids.js";
+import type { Membership } from "../../shared/types/membership.js";
+import { readList, readPlace, readWord, writeList, writePlace } from "./records.js";
+import type { ReadonlyTable } from "./table.js";
+import type { ReplicaPlace } from "./types.js";
+
+/** The index is the number on disk: append only. */
+const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
+
+export type SplitStage = (typeof STAGES)[number];
+
+/** The last split of a shard. It stays for as long as the shard does. */
+export interface SplitRecord {
+  /** The parent. */
+  readonly shardId: ShardId;
+  /** Also the id of its operation. */
+  readonly splitId: number;
+  /** "" if the keyspace was deleted without its shards. */
+  readonly keyspace: string;
+  readonly stage: SplitStage;
+  /** Two, in the order of their slots. */
+  readonly children: readonly SplitChild[];
+  /** The split is aborted if it is not published within this time. */
+  readonly pauseMaxMs: number;
+  readonly begunAtMs: number;
+  /** Time of the last change of `stage`. */
+  readonly changedAtMs: number;
+}
+
+/** Both ends are included. */
+export interface SlotBounds {
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+}
+
+export interface SplitChild extends SlotBounds {
+  readonly shardId: ShardId;
+  /** That of the parent, with new replica ids. */
+  readonly membership: Membership;
+  readonly places: readonly ReplicaPlace[];
+}
+
+/** How a keyspace grows. */
+export interface Growth {
+  readonly createdShards: number;
+  /** Masters split shards until there are so many. 0 = only on an operator's command. */
+  readonly wanted: number | "auto";
+  /** The operator has accepted long pauses on the way to `wanted`. */
+  readonly allowsPause: boolean;
+  /** Splits that were aborted since the last one that was published, and the time of the last of them. */
+  readonly failures: number;
+  readonly failedAtMs: number;
+}
+
+export type SplitCommand =
+  /** Opens the operation. Ids are assigned when the command is applied. */
+  | {
+      readonly kind: "beginSplit";
+      readonly shardId: ShardId;
+      /** The first slot of the second child. */
+      readonly atSlot: number;
+      /** The confirmed membership for which the split was planned. */
+      readonly lineage: number;
+      readonly cci: Index;
+      /** The last split that the shard reports. Masters that were restored from a backup may not know it. */
+      readonly afterSplitId: number;
+      readonly pauseMaxMs: number;
+      readonly reason: string;
+      readonly atMs: number;
+    }
+  /** Gives the slots to the children. */
+  | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
+  /** Records that the shards have obeyed the publication or the abort. */
+  | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
+  | {
+      readonly kind: "setWantedShards";
+      readonly keyspace: string;
+      readonly wanted: Growth["wanted"];
+      readonly allowsPause: boolean;
+      readonly reason: string;
+      readonly atMs: number;
+    };
+
+type Splits = { readonly splits: ReadonlyTable<ShardId, SplitRecord> };
+
+/** True while a shard of the split may be frozen. */
+export function isSplitOpen({ stage }: SplitRecord): boolean {
+  return stage !== "done" && stage !== "undone";
+}
+
+export function openSplits({ splits }: Splits): SplitRecord[] {
+  return splits.size === 0 ? [] : [...splits.values()].filter(isSplitOpen);
+}
+
+/** The split in which the shard has given its slots away; undefined if the shard is not retired. */
+export function retirementOf({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
+  const split = splits.get(shardId);
+  return split?.stage === "published" || split?.stage === "done" ? split : undefined;
+}
+
+/** The retired shards of a keyspace, in the order of their ids. */
+export function retiredShardsOf(db: Splits, keyspace: string): ShardId[] {
+  const own = [...db.splits.values()].filter((split) => split.keyspace === keyspace && retirementOf(db, split.shardId));
+  return own.map(({ shardId }) => shardId).sort((a, b) => a - b);
+}
+
+/** The slots of the parent. */
+export function boundsOfSplit({ children }: SplitRecord): SlotBounds {
+  return { firstSlot: children[0]?.firstSlot ?? 0, lastSlot: children.at(-1)?.lastSlot ?? 0 };
+}
+
+export function writeSplit(w: ByteWriter, s: SplitRecord): void {
+  w.u64(s.shardId).u64(s.splitId).text(s.keyspace).u8(STAGES.indexOf(s.stage));
+  writeList(w, s.children, (to, child) => {
+    writeMembership(to.u64(child.shardId).u32(child.firstSlot).u32(child.lastSlot), child.membership);
+    writeList(to, child.places, writePlace);
+  });
+  w.u64(s.pauseMaxMs).u64(s.begunAtMs).u64(s.changedAtMs);
+}
+
+export function readSplit(r: ByteReader): SplitRecord {
+  return {
+    shardId: r.u64(),
+    splitId: r.u64(),
+    keyspace: r.text(),
+    stage: readWord(r, STAGES),
+    children: readList(r, (from) => ({
+      shardId: from.u64(),
+      firstSlot: from.u32(),
+      lastSlot: from.u32(),
+      membership: readMembership(from),
+      places: readList(from, readPlace),
+    })),
+    pauseMaxMs: r.u64(),
+    begunAtMs: r.u64(),
+    changedAtMs: r.u64(),
+  };
+}
+
+export function writeGrowth(w: ByteWriter, g: Growth): void {
+  writeWanted(w.u64(g.createdShards), g).u64(g.failures).u64(g.failedAtMs);
+}
+
+export function readGrowth(r: ByteReader): Growth {
+  return {
+    createdShards: r.u64(),
+    wanted: readWanted(r),
+    allowsPause: r.bool(),
+    failures: r.u64(),
+    failedAtMs: r.u64(),
+  };
+}
+
+function writeWanted(w: ByteWriter, { wanted, allowsPause }: Pick<Growth, "wanted" | "allowsPause">): ByteWriter {
+  return (wanted === "auto" ? w.u8(1) : w.u8(0).u64(wanted)).u8(allowsPause ? 1 : 0);
+}
+
+function readWanted(r: ByteReader): Growth["wanted"] {
+  return r.bool() ? "auto" : r.u64();
+}
+
+export function isSplitCommand(c: { readonly kind: string }): c is SplitCommand {
+  return Object.hasOwn(SPLIT_READERS, c.kind);
+}
+
+export function writeSplitCommand(w: ByteWriter, c: SplitCommand): void {
+  if (c.kind === "beginSplit") {
+    w.u64(c.shardId).u32(c.atSlot).u64(c.lineage).u64(c.cci).u64(c.afterSplitId).u64(c.pauseMaxMs).text(c.reason);
+  } else if (c.kind === "setWantedShards") writeWanted(w.text(c.keyspace), c).text(c.reason);
+  else w.u64(c.shardId).u64(c.splitId);
+  w.u64(c.atMs);
+}
+
+type Readers = { readonly [K in SplitCommand["kind"]]: (r: ByteReader) => Extract<SplitCommand, { readonly kind: K }> };
+
+/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+export const SPLIT_READERS: Readers = {
+  beginSplit: (r) => ({
+    kind: "beginSplit",
+    shardId: r.u64(),
+    atSlot: r.u32(),
+    lineage: r.u64(),
+    cci: r.u64(),
+    afterSplitId: r.u64(),
+    pauseMaxMs: r.u64(),
+    reason: r.text(),
+    atMs: r.u64(),
+  }),
+  publishSplit: (r) => ({ kind: "publishSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
+  endSplit: (r) => ({ kind: "endSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
+  setWantedShards: (r) => ({
+    kind: "setWantedShards",
+    keyspace: r.text(),
+    wanted: readWanted(r),
+    allowsPause: r.bool(),
+    reason: r.text(),
+    atMs: r.u64(),
+  }),
+};

@@ -1,0 +1,141 @@
+/**
+ * Applies the commands of splits (splits.ts). The split is the open operation of its parent, which excludes changes of
+ * the members. Whatever ends that operation before the publication aborts the split (`closed`).
+ */
+import type { HostId, ReplicaId } from "../../shared/types/ids.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
+import { clip } from "./check.js";
+import { growthOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./keyspaces.js";
+import { type CommandResult, ok, refused } from "./result.js";
+import { publishSplit } from "./split-outcome.js";
+import { openSplits, type SlotBounds, type SplitChild, type SplitCommand, type SplitRecord } from "./splits.js";
+import type { MasterState } from "./state.js";
+import type { ShardRecord } from "./types.js";
+import { closed, newOperation } from "./update-operations.js";
+
+type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind: K }>;
+
+const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => {
+  return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
+});
+/** A higher id in a report is refused, so that it cannot exhaust the counter. */
+const SPLIT_ID_MAX = 2 ** 48;
+
+export function applySplitCommand(state: MasterState, c: SplitCommand): CommandResult {
+  if (c.kind === "beginSplit") return beginSplit(state, c);
+  if (c.kind === "setWantedShards") return setWantedShards(state, c);
+  const split = state.splits.get(c.shardId);
+  if (split?.splitId !== c.splitId) return refused("DL_ERR_OPERATION_NOT_FOUND", `split ${c.splitId}`);
+  if (c.kind === "publishSplit" && split.stage === "preparing") return publish(state, split, c.atMs);
+  if (c.kind === "endSplit" && (split.stage === "published" || split.stage === "aborted")) {
+    return end(state, split, c.atMs);
+  }
+  return refused("DL_ERR_FENCED", `split ${c.splitId} is ${split.stage}`);
+}
+
+/** `id` of the result: the split. */
+function beginSplit(state: MasterState, c: Of<"beginSplit">): CommandResult {
+  const { shardId, atSlot, atMs } = c;
+  const shard = state.shards.get(shardId);
+  const slots = slotsByShard(state.keyspaces).get(shardId);
+  if (shard === undefined || shard.tombstone || slots === undefined) {
+    return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} has no slots of a keyspace`);
+  }
+  const m = shard.confirmed;
+  if (m === undefined || m.lineage !== c.lineage || m.configChangeIndex !== c.cci) {
+    return refused("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${c.lineage}, membership ${c.cci}`);
+  }
+  const { keyspace, firstSlot, lastSlot } = slots;
+  if (atSlot <= firstSlot || atSlot > lastSlot || c.afterSplitId > SPLIT_ID_MAX) {
+    return refused("DL_ERR_INVALID_ARGUMENT", `slots ${firstSlot} to ${lastSlot} cannot be split at ${atSlot}`);
+  }
+  const refusal = beginProblem(state, shard, keyspace);
+  if (refusal !== undefined) return refusal;
+  const splitId = Math.max(state.nextOperationId, c.afterSplitId + 1);
+  state.nextOperationId = splitId + 1;
+  const children = [
+    newChild(state, shard, m, { firstSlot, lastSlot: atSlot - 1 }),
+    newChild(state, shard, m, { firstSlot: atSlot, lastSlot }),
+  ];
+  const times = { pauseMaxMs: c.pauseMaxMs, begunAtMs: atMs, changedAtMs: atMs };
+  state.splits.set(shardId, { shardId, splitId, keyspace, stage: "preparing", children, ...times });
+  const what = { operationId: splitId, kind: "split", shardId, reason: clip(c.reason), steps: STEPS } as const;
+  state.putShard({ ...shard, operationId: splitId }, newOperation(what, atMs));
+  return ok(splitId);
+}
+
+function beginProblem(state: MasterState, shard: ShardRecord, name: string): CommandResult | undefined {
+  const { shardId, operationId, confirmed } = shard;
+  if (operationId !== 0) {
+    return refused("DL_ERR_OPERATION_OPEN", `operation ${operationId} of shard ${shardId}`, operationId);
+  }
+  const open = openSplits(state).find((split) => split.keyspace === name || split.shardId === shardId);
+  if (open !== undefined) {
+    return refused("DL_ERR_OPERATION_OPEN", `operation ${open.splitId} splits shard ${open.shardId}`, open.splitId);
+  }
+  const keyspace = state.keyspaces.get(name);
+  if (keyspace?.isCopy === true) return refused("DL_ERR_REJECTED", `keyspace ${name} is a copy from a backup`);
+  if ((keyspace?.ranges.length ?? 0) >= KEYSPACE_SHARDS_MAX) {
+    return refused("DL_ERR_REJECTED", `keyspace ${name} has ${KEYSPACE_SHARDS_MAX} shards`);
+  }
+  const unknown = [...(confirmed === undefined ? [] : membersOf(confirmed))].find(([, id]) => !state.hosts.has(id));
+  return unknown && refused("DL_ERR_HOST_NOT_FOUND", unknown[1]);
+}
+
+function newChild(state: MasterState, parent: ShardRecord, m: Membership, bounds: SlotBounds): SplitChild {
+  const places: SplitChild["places"][number][] = [];
+  const renumbered = (group: ReadonlyMap<ReplicaId, HostId>): Map<ReplicaId, HostId> => {
+    const members = new Map<ReplicaId, HostId>();
+    for (const [old, hostId] of [...group].sort(([a], [b]) => a - b)) {
+      const replicaId = state.nextReplicaId++;
+      const dataSetId = parent.dataSets.get(old) ?? state.hosts.get(hostId)?.dataSetId ?? "";
+      members.set(replicaId, hostId);
+      places.push({ replicaId, hostId, dataSetId });
+    }
+    return members;
+  };
+  const groups = {
+    voters: renumbered(m.voters),
+    nonVotings: renumbered(m.nonVotings),
+    witnesses: renumbered(m.witnesses),
+  };
+  const membership = { lineage: 0, configChangeIndex: 1, ...groups, removed: new Set<ReplicaId>() };
+  return { shardId: state.nextShardId++, ...bounds, membership, places };
+}
+
+function publish(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
+  const shard = state.shards.get(split.shardId);
+  const operation = state.operations.get(split.splitId);
+  if (shard === undefined || operation === undefined) return refused("DL_ERR_OPERATION_NOT_FOUND", `${split.splitId}`);
+  publishSplit(state, split, atMs);
+  const note = "the children have the slots";
+  const history = [...operation.history, { atMs, text: note }];
+  state.putShard(shard, { ...operation, step: STEPS.length - 1, attempt: 1, note, updatedAtMs: atMs, history });
+  return ok(split.splitId);
+}
+
+/** A repair of the parent may have ended the operation of a published split. */
+function end(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
+  const { shardId, splitId, stage, children } = split;
+  state.splits.set(shardId, { ...split, stage: stage === "published" ? "done" : "undone", changedAtMs: atMs });
+  const shard = state.shards.get(shardId);
+  const operation = state.operations.get(splitId);
+  if (shard === undefined || operation === undefined) return ok(splitId);
+  const note = `shards ${children.map((child) => child.shardId).join(" and ")} have its objects`;
+  closed(state, operation, { state: "done", note, atMs });
+  state.putShard({ ...shard, operationId: 0 });
+  return ok(splitId);
+}
+
+/** A new wish also ends the backoff after failed splits. */
+function setWantedShards(state: MasterState, c: Of<"setWantedShards">): CommandResult {
+  const { wanted, allowsPause } = c;
+  const keyspace = state.keyspaces.get(c.keyspace);
+  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  if (wanted !== "auto" && wanted > KEYSPACE_SHARDS_MAX) {
+    return refused("DL_ERR_INVALID_ARGUMENT", `${wanted} shards, expected at most ${KEYSPACE_SHARDS_MAX}`);
+  }
+  const growth = { ...growthOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
+  state.keyspaces.set(c.keyspace, { ...keyspace, growth });
+  return ok();
+}

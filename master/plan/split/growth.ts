@@ -1,0 +1,155 @@
+/** Begins the splits that keyspaces need for their wanted number of shards, one for each keyspace at a time. */
+import { backoffMs } from "../../../shared/codec/backoff.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { storageOf } from "../../../shared/types/storage.js";
+import { growthOf, type KeyspaceRecord, openSplits, slotsOf } from "../../db/index.js";
+import { PlanContext } from "../context.js";
+import { commit } from "../repair/host-requests.js";
+import type { PlannedAction, PlanView, Reason } from "../types.js";
+import { autoSplit } from "./auto-shards.js";
+import { expectedPauseMs } from "./pause.js";
+import {
+  keyspaceObstacle,
+  type Obstacle,
+  type OrderedSplit,
+  orderSplit,
+  pauseObjection,
+  planSplit,
+  type SplitWish,
+  secondsText,
+} from "./split-order.js";
+
+/** The wait after an aborted split, as a multiple of `retryMs`. It doubles with each further one. */
+const BACKOFF_RETRIES = 4;
+
+interface Share {
+  readonly shardId: ShardId;
+  readonly slots: number;
+  pieces: number;
+}
+
+export interface GrowthPlan {
+  readonly actions: readonly PlannedAction[];
+  readonly notDone: readonly Reason[];
+}
+
+export function growKeyspaces(ctx: PlanContext): GrowthPlan {
+  const actions: PlannedAction[] = [];
+  const notDone: Reason[] = [];
+  const splitting = new Set(openSplits(ctx.view.db).map(({ keyspace }) => keyspace));
+  for (const keyspace of ctx.view.db.keyspaces.values()) {
+    const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
+    if (next === undefined) continue;
+    if ("waiting" in next) notDone.push({ shardId: 0, text: next.waiting });
+    else actions.push(commit(next.command.shardId, next.command, next.command.reason));
+  }
+  return { actions, notDone };
+}
+
+/** The split in progress, or why the next one waits; empty if none is wanted. */
+export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string {
+  const open = openSplits(view.db).find((split) => split.keyspace === keyspace.name);
+  if (open?.stage === "aborted") return `operation ${open.splitId} was aborted, and shard ${open.shardId} is thawed`;
+  if (open !== undefined) return `operation ${open.splitId} is splitting shard ${open.shardId}`;
+  if (keyspace.growth === undefined) return "";
+  const next = nextSplit(contextOf(view), keyspace);
+  if (next === undefined) return "";
+  return "waiting" in next ? next.waiting : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
+}
+
+/** An operator's split of one shard, in half. Throws what keeps it from beginning. */
+export function orderHalving(view: PlanView, wish: Omit<SplitWish, "pieces">): OrderedSplit {
+  return orderSplit(contextOf(view), { ...wish, pieces: 2 });
+}
+
+export interface GrowthForecast {
+  readonly obstacle: Obstacle | undefined;
+  readonly lines: readonly string[];
+  /** Why it needs the consent of an operator; empty if it does not. */
+  readonly against: string;
+}
+
+/** What happens if the keyspace is to have so many shards. */
+export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
+  const ctx = contextOf(view);
+  const { name, ranges, spec } = keyspace;
+  const obstacle = keyspaceObstacle(ctx, keyspace);
+  if (wanted === "auto") {
+    const next = autoSplit(ctx, keyspace);
+    const now =
+      next === undefined ? [] : ["waiting" in next ? next.waiting : `shard ${next.shardId} is split: ${next.reason}`];
+    return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
+  }
+  const [longest] = sharesOf(keyspace, wanted)
+    .map(({ shardId }) => {
+      const sizeBytes = view.image.leaderOf(shardId, ctx.fresh)?.info.load?.sizeBytes ?? 0;
+      return { shardId, pauseMs: expectedPauseMs(sizeBytes, storageOf(spec.app)) };
+    })
+    .sort((a, b) => b.pauseMs - a.pauseMs);
+  if (longest === undefined) return { obstacle, lines: [`keyspace ${name} stays at ${wanted} shards`], against: "" };
+  const lines = [
+    `keyspace ${name} grows from ${ranges.length} to ${wanted} shards, by one split at a time`,
+    `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
+  ];
+  return { obstacle, lines, against: pauseObjection(longest.shardId, longest.pauseMs) };
+}
+
+function contextOf(view: PlanView): PlanContext {
+  return new PlanContext(view, view.detector.effectiveMs, 0);
+}
+
+function nextSplit(
+  ctx: PlanContext,
+  keyspace: KeyspaceRecord,
+): OrderedSplit | { readonly waiting: string } | undefined {
+  const { wanted, allowsPause, failures, failedAtMs } = growthOf(keyspace);
+  const wishes = wanted === "auto" ? autoWishes(ctx, keyspace) : countWishes(keyspace, wanted);
+  if ("waiting" in wishes) return wishes;
+  const [first] = wishes;
+  if (first === undefined) return undefined;
+  const waits = (why: string) => ({
+    waiting: `keyspace ${keyspace.name} is not split although ${first.reason}: ${why}`,
+  });
+  const { retryMs, retryMaxMs } = ctx.view.config;
+  const sinceMs = ctx.view.wallClockMs - failedAtMs;
+  if (failures > 0 && sinceMs >= 0 && sinceMs < backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1)) {
+    return waits(
+      `${failures === 1 ? "the last split was" : `the last ${failures} splits were`} aborted, and the next one waits`,
+    );
+  }
+  let why = "";
+  for (const wish of wishes.slice(0, WISHES_MAX)) {
+    const planned = planSplit(ctx, wish);
+    if ("command" in planned && (planned.against === "" || allowsPause)) return planned;
+    why ||= "command" in planned ? planned.against : planned.text;
+  }
+  return waits(why);
+}
+
+/** Number of shards that one pass tries, if the first ones cannot be split now. */
+const WISHES_MAX = 8;
+
+function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | { readonly waiting: string } {
+  const next = autoSplit(ctx, keyspace);
+  if (next === undefined || "waiting" in next) return next ?? [];
+  const toward = "toward" in next && typeof next.toward === "number" ? next.toward : 0;
+  const pieces = sharesOf(keyspace, toward).find(({ shardId }) => shardId === next.shardId)?.pieces ?? 2;
+  return [{ keyspace, shardId: next.shardId, pieces, reason: next.reason }];
+}
+
+function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
+  const reason = `it has ${keyspace.ranges.length} of ${wanted} shards`;
+  return sharesOf(keyspace, wanted).map(({ shardId, pieces }) => ({ keyspace, shardId, pieces, reason }));
+}
+
+/** The shards that must be split for ranges as equal as possible, the widest first. */
+function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
+  if (wanted <= keyspace.ranges.length) return [];
+  const shares = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {
+    return { shardId, slots: lastSlot - firstSlot + 1, pieces: 1 };
+  });
+  for (let count = shares.length; count < wanted; count++) {
+    shares.reduce((best, next) => (next.slots * best.pieces > best.slots * next.pieces ? next : best)).pieces += 1;
+  }
+  return shares.filter(({ pieces }) => pieces > 1).sort((a, b) => b.slots - a.slots);
+}

@@ -1,0 +1,295 @@
+/**
+ * Continues the split of a shard (docs/internals/splitting.md). Each step follows from shard 0 and from what replicas
+ * report, so a new leading master goes on where the old one stopped.
+ *
+ * Invariants: a parent is told to thaw only after shard 0 has the abort. Children are told to thaw, and a parent to
+ * retire, only after it has the publication. A frozen shard serves nothing, so a split continues during a warm-up, an
+ * outage, a hold and a pause of the scheduler.
+ */
+import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { quorumSize } from "../../../shared/types/membership.js";
+import {
+  isSplitOpen,
+  type Operation,
+  type ReplicaPlace,
+  retirementOf,
+  type ShardRecord,
+  type SplitChild,
+  type SplitRecord,
+} from "../../db/index.js";
+import type { LeaderClaim } from "../../detect/index.js";
+import type { PlanContext } from "../context.js";
+import { repeated } from "../housekeeping.js";
+import { fits } from "../placement/placement-rules.js";
+import { advance, commit, finish } from "../repair/host-requests.js";
+import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
+import { STEP_TEXTS } from "../repair/operation-steps.js";
+import type { ShardFacts } from "../shard-status.js";
+import type { PlannedAction } from "../types.js";
+
+/** The parts of `pauseMaxMs` for the outbox to become empty, and for members that are slower than their quorum. */
+const SEAL_SHARE = 1 / 3;
+const STRAGGLER_SHARE = 1 / 10;
+
+interface Running {
+  readonly ctx: PlanContext;
+  readonly shard: ShardRecord;
+  readonly split: SplitRecord;
+  readonly operation: Operation;
+  readonly doing: string;
+}
+
+/** False if `continueSplit` has nothing to do or to say. */
+export function isInSplit({ view }: PlanContext, shardId: ShardId, leader: LeaderClaim | undefined): boolean {
+  const split = view.db.splits.get(shardId);
+  if (split !== undefined && isSplitOpen(split)) return true;
+  const phase = leader?.info.split?.phase;
+  return phase !== undefined && phase !== (split?.stage === "done" ? "retired" : "open");
+}
+
+/** Undefined if the shard has no part in a split. */
+export function continueSplit(
+  ctx: PlanContext,
+  shard: ShardRecord,
+  facts: ShardFacts | undefined,
+): Outcome | undefined {
+  const { db, image } = ctx.view;
+  const leader = image.leaderOf(shard.shardId, ctx.fresh);
+  if (!isInSplit(ctx, shard.shardId, leader)) return undefined;
+  const split = db.splits.get(shard.shardId);
+  if (split === undefined || !isSplitOpen(split)) return repeatOrder(ctx, shard, leader);
+  if (split.stage === "aborted") return undo(ctx, shard, split);
+  const operation = db.operations.get(split.splitId);
+  const into = split.children.map(({ shardId }) => shardId).join(" and ");
+  const step = STEP_TEXTS[operation?.steps[operation.step]?.kind ?? "handOver"];
+  const doing = `operation ${split.splitId} split into shards ${into}: ${step}`;
+  if (split.stage === "preparing" && operation !== undefined) {
+    return prepare({ ctx, shard, split, operation, doing }, facts);
+  }
+  const outcome = handOver(ctx, shard, split, doing);
+  if (operation === undefined || outcome.waiting === "" || !ctx.held(`handOver.${split.splitId}`, split.pauseMaxMs)) {
+    return outcome;
+  }
+  // The orders are repeated without the operation, which would keep the parent from being repaired.
+  const ended = finish(
+    ctx,
+    operation,
+    "done",
+    `shards ${into} have the slots; the masters still wait ${outcome.waiting}`,
+  );
+  return { ...outcome, actions: [...outcome.actions, ended] };
+}
+
+function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
+  const { ctx, shard, split, operation, doing } = running;
+  const { shardId, splitId, pauseMaxMs } = split;
+  // Masters that were recovered may have lost the publication. The children may have taken commands since.
+  const wasPublished =
+    hasReported(ctx, shardId, splitId, "retired") ||
+    split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
+  if (wasPublished) return publish(running);
+  const isSealed = hasReported(ctx, shardId, splitId, "sealed");
+  const outcome = isSealed || operation.step > 0 ? createChildren(running) : freeze(running);
+  const limitMs = isSealed || operation.step > 0 ? pauseMaxMs : Math.ceil(pauseMaxMs * SEAL_SHARE);
+  const isLate = ctx.held(`split.${splitId}`, limitMs) && outcome.waiting !== "";
+  const why = whyAbort(running, facts, outcome) ?? (isLate ? `waited ${limitMs} ms ${outcome.waiting}` : undefined);
+  if (why === undefined) return outcome;
+  return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
+}
+
+function whyAbort(
+  { ctx, split, operation }: Running,
+  facts: ShardFacts | undefined,
+  { actions }: Outcome,
+): string | undefined {
+  const { shardId, splitId } = split;
+  const unfit = facts?.members.find(({ lost }) => lost);
+  if (unfit !== undefined)
+    return `replica ${unfit.replicaId} on ${unfit.hostId} is ${unfit.condition}, and its repair comes first`;
+  // A backup waits for the splits that it knows. It may have missed one that has frozen nothing yet.
+  const isFrozen =
+    operation.step > 0 || (["draining", "sealed"] as const).some((p) => hasReported(ctx, shardId, splitId, p));
+  if (ctx.view.isBackingUp === true && !isFrozen) return "a backup has begun";
+  const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
+  return refusal?.code === "DL_ERR_INVALID_OPERATION" ? refusal.detail : undefined;
+}
+
+function freeze({ ctx, shard, split, doing }: Running): Outcome {
+  const { shardId, splitId } = split;
+  const request = order(ctx, shard, { kind: "freeze", splitId });
+  const what = hasReported(ctx, shardId, splitId, "draining")
+    ? "for its messages to reach the other shards"
+    : "for the shard to freeze";
+  return asking(ctx, [request], doing, what);
+}
+
+function createChildren(running: Running): Outcome {
+  const { ctx, split, operation, doing } = running;
+  const missing = split.children.flatMap((child) =>
+    child.places.filter((place) => !runs(ctx, child, place)).map((place) => ({ child, place })),
+  );
+  const requests = [...new Set(missing.map(({ place }) => place.hostId))].flatMap((id) => createRequests(running, id));
+  const unready = split.children.find((child) => !hasQuorum(ctx, child));
+  const slow = missing.find(({ place }) => ctx.fresh(place.hostId));
+  // A member that is missing at the publication is repaired with a copy over the network.
+  const isReady =
+    unready === undefined &&
+    (slow === undefined || ctx.held(`stragglers.${split.splitId}`, split.pauseMaxMs * STRAGGLER_SHARE));
+  if (isReady) return publish(running);
+  const [first] = unready === undefined ? [slow] : missing;
+  const what =
+    first === undefined
+      ? `for shard ${unready?.shardId} to elect a leader`
+      : `for replica ${first.place.replicaId} of shard ${first.child.shardId} on ${first.place.hostId}`;
+  const note = STEP_TEXTS.createChildren;
+  const next = operation.step === 0 ? advance(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
+  return asking(ctx, [...requests, next], doing, what);
+}
+
+/**
+ * One request makes both replicas of a host with data. A replica id must never start on another data set than the one
+ * that it was given to.
+ */
+function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
+  const { ctx, shard, split, doing: text } = running;
+  const { settings } = shard.spec;
+  const dataSetId = ctx.fresh(hostId) ? ctx.view.image.report(hostId)?.dataSetId : undefined;
+  const leaders = firstLeaders(running);
+  const children = split.children.flatMap(({ places, ...child }, at) => {
+    const place = places.find((one) => one.hostId === hostId && one.dataSetId === dataSetId);
+    return place === undefined ? [] : [{ ...child, replicaId: place.replicaId, leadsFirst: leaders[at] === hostId }];
+  });
+  const ask = (child: NewChild, action: HostAction) =>
+    repeated({ ctx, shard: child, hostId, replicaId: child.replicaId, text, key: "child" }, action);
+  const [first] = children;
+  if (first === undefined) return [];
+  if (first.membership.witnesses.has(first.replicaId)) {
+    return children.map((child) => ask(child, { kind: "joinWitness", replicaId: child.replicaId, settings }));
+  }
+  const from = { parentShardId: shard.shardId, splitId: split.splitId };
+  return [ask(first, { kind: "createChildren", replicaId: first.replicaId, ...from, settings, children })];
+}
+
+/** The parent's leader keeps one child, and the least busy of the other voters gets the second. */
+function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
+  const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.fresh);
+  const own = ctx.view.image.leaderOf(shard.shardId, ctx.fresh)?.hostId ?? voters[0];
+  const { leader = [] } = ctx.rules(shard.spec);
+  const others = voters.filter((hostId) => {
+    const record = ctx.view.db.hosts.get(hostId);
+    return hostId !== own && record !== undefined && fits(record, leader) && ctx.whySheds(hostId) === undefined;
+  });
+  return [own, others.sort((a, b) => ctx.leaders(a) - ctx.leaders(b))[0] ?? own];
+}
+
+function runs(ctx: PlanContext, { shardId }: SplitChild, { hostId, replicaId }: ReplicaPlace): boolean {
+  const info = ctx.fresh(hostId) ? ctx.view.image.replicaOn(hostId, shardId, replicaId) : undefined;
+  return info !== undefined && info.fault === "" && !info.pending;
+}
+
+/** Witnesses do not count, because the parent's objects are about to be dropped. */
+function hasQuorum(ctx: PlanContext, child: SplitChild): boolean {
+  const { shardId, membership, places } = child;
+  const voters = places.filter((place) => membership.voters.has(place.replicaId) && runs(ctx, child, place));
+  const isLed = ctx.view.image.leaderOf(shardId, ctx.fresh) !== undefined;
+  return isLed && voters.length >= Math.min(membership.voters.size, quorumSize(membership));
+}
+
+function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome {
+  const command = { kind: "publishSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
+  return acting(commit(shardId, command, "both new shards have a quorum"), doing);
+}
+
+/** Each child is thawed in its own pass, by `repeatOrder`. */
+function handOver(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
+  if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
+    return asking(ctx, [retireOrder(ctx, shard, split)], doing, "for the old shard to retire");
+  }
+  const isThere = ({ shardId }: SplitChild): boolean => ctx.view.db.shards.get(shardId)?.tombstone === false;
+  const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
+  return frozen === undefined ? end(ctx, split, doing) : waiting(doing, `for shard ${frozen.shardId} to thaw`);
+}
+
+/** The thaw is needed even if the shard was never seen frozen: it makes the shard refuse a freeze that is on its way. */
+function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome {
+  const { splitId } = split;
+  const doing = `operation ${splitId} split was aborted: thawing the shard`;
+  if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
+  return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], doing, "for the shard to thaw");
+}
+
+function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): Outcome {
+  const command = { kind: "endSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
+  return acting(commit(shardId, command, "no shard of the split is frozen"), doing);
+}
+
+/**
+ * For a shard that is not as shard 0 says: a child that was just published, or a shard that has lost an order in a
+ * recovery. A split that shard 0 does not know may have been published, so its parent is never thawed.
+ */
+function repeatOrder(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
+  const { db } = ctx.view;
+  const { shardId } = shard;
+  const { splitId = 0, phase = "open" } = leader?.info.split ?? {};
+  const retirement = retirementOf(db, shardId);
+  if (retirement !== undefined) return asking(ctx, [retireOrder(ctx, shard, retirement)], "retiring the shard", "");
+  const mayThaw =
+    phase === "born"
+      ? [...db.keyspaces.values()].some(({ ranges }) => ranges.some((range) => range.shardId === shardId)) ||
+        [...db.splits.values()].some(({ children }) => children.some((child) => child.shardId === shardId))
+      : phase !== "retired" && (db.splits.get(shardId)?.splitId ?? 0) >= splitId;
+  if (mayThaw) return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], "thawing the shard", "");
+  const state = phase === "retired" ? "retired" : "frozen";
+  return waiting("", `it was ${state} by split ${splitId}, which the masters do not know: their state is older`);
+}
+
+function retireOrder(ctx: PlanContext, shard: ShardRecord, { splitId, children }: SplitRecord) {
+  const halves = children.map(({ shardId, firstSlot }) => ({ shardId, firstSlot }));
+  return order(ctx, shard, { kind: "retire", splitId, children: halves });
+}
+
+type Order<Action = Extract<HostAction, { readonly kind: "freeze" | "thaw" | "retire" }>> = Action extends unknown
+  ? Omit<Action, "replicaId">
+  : never;
+
+/** Goes to the host of the leader; undefined while there is none. */
+function order(ctx: PlanContext, shard: ShardRecord, given: Order): PlannedAction | undefined {
+  const leader = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
+  if (leader === undefined) return undefined;
+  const { hostId, info } = leader;
+  const text = `${given.kind} for split ${given.splitId}`;
+  const key = `${given.kind}.${given.splitId}.${info.term}`;
+  return repeated(
+    { ctx, shard, hostId, replicaId: info.replicaId, text, key },
+    { ...given, replicaId: info.replicaId },
+  );
+}
+
+function asking(
+  ctx: PlanContext,
+  wanted: readonly (PlannedAction | undefined)[],
+  doing: string,
+  what: string,
+): Outcome {
+  const actions = wanted.filter((action) => action !== undefined);
+  const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
+  const saidNo = refusal === undefined ? [] : [`${refusal.hostId} answered ${refusal.code}: ${refusal.detail}`];
+  return { actions, doing, waiting: [what, ...saidNo].filter((text) => text !== "").join("; ") };
+}
+
+function refusalOf({ view }: PlanContext, action: PlannedAction | undefined) {
+  return action?.kind === "request" ? view.refusals.get(action.request.requestId) : undefined;
+}
+
+/** A replica reports what it has applied, so any report proves a commit, however old it is. */
+function hasReported({ view }: PlanContext, shardId: ShardId, splitId: number, phase: SplitPhase): boolean {
+  return view.image
+    .replicasOf(shardId)
+    .some(({ info }) => info?.split?.splitId === splitId && info.split.phase === phase);
+}
+
+function hasThawed(ctx: PlanContext, shardId: ShardId, splitId: number): boolean {
+  const isPast = ctx.view.image.replicasOf(shardId).some(({ info }) => (info?.split?.splitId ?? 0) > splitId);
+  return isPast || hasReported(ctx, shardId, splitId, "open");
+}

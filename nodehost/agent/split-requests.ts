@@ -1,0 +1,84 @@
+/**
+ * Carries out the masters' requests of a split. Each ends when there is something to report, because the shard is
+ * paused until the masters know of it.
+ */
+import { backoffMs } from "../../shared/codec/backoff.js";
+import { type Env, pause } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { operationCall } from "../../shared/objects/operations.js";
+import type { HostAction, NewChild } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { App } from "../rsm/index.js";
+
+type Of<Kind> = Extract<HostAction, { readonly kind: Kind }>;
+
+export interface SplitHost {
+  readonly host: HostCalls;
+  readonly apps: ReadonlyMap<string, App>;
+  readonly env: Env;
+}
+
+/** Limit of each wait. The masters repeat a request, and a later one for the same shard waits for this one. */
+const STEP = { timeoutMs: 3_000 };
+const POLL_MS = 5;
+const POLL_MS_MAX = 100;
+
+export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"freeze" | "thaw" | "retire">) {
+  const objects = objectsOf(on);
+  const { splitId } = action;
+  if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
+  // A parent that was recovered after the publication may have lost its freeze, and is frozen again.
+  await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
+  await untilSealed(on, shardId, splitId);
+  if (action.kind !== "retire") return;
+  await objects.call(operationCall(shardId, "retire", { splitId, children: action.children }), STEP);
+}
+
+/** A child that is stored already is only started, so an interrupted request continues. */
+export async function createChildren(on: SplitHost, action: Of<"createChildren">): Promise<void> {
+  const { host } = on;
+  const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
+  if (children.length > 0) {
+    await untilSealed(on, action.parentShardId, action.splitId);
+    await host.storeChildren(objectsOf(on), { ...action, children });
+  }
+  await Promise.all(action.children.map((child) => start(on, child)));
+}
+
+async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild): Promise<void> {
+  const { host, apps } = on;
+  if (host.machineOf(shardId) === undefined) await host.restartReplica(shardId, replicaId, apps);
+  if (!leadsFirst) return;
+  // The other members start at about the same time. Without them a pre-vote is lost, and changes nothing.
+  await until(on, () => {
+    if (host.getLeaderId(shardId) !== undefined) return true;
+    host.campaign(shardId);
+    return false;
+  });
+}
+
+/** Also ends if the split is over. */
+async function untilSealed(on: SplitHost, shardId: ShardId, splitId: number): Promise<void> {
+  const isReached = await until(on, () => {
+    const split = objectsOf(on).splitOf(shardId);
+    return (
+      split !== undefined && (split.splitId > splitId || (split.splitId === splitId && split.phase !== "draining"))
+    );
+  });
+  if (!isReached) throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not sealed yet`);
+}
+
+async function until({ env }: SplitHost, isReached: () => boolean): Promise<boolean> {
+  const endMs = env.now() + STEP.timeoutMs;
+  for (let tries = 0; !isReached(); tries++) {
+    if (env.now() >= endMs) return false;
+    await pause(env.timers, backoffMs(POLL_MS, POLL_MS_MAX, tries));
+  }
+  return true;
+}
+
+function objectsOf({ host: { objects } }: SplitHost) {
+  if (objects?.splits === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
+  return { ...objects.splits, call: objects.call.bind(objects) };
+}

@@ -1,0 +1,134 @@
+/**
+ * Makes the replicas of new shards from this host's sealed replica of their parent (docs/internals/splitting.md). The
+ * parent's state is read once, and streams into the first snapshots of all children.
+ *
+ * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
+ * before its record is appended; without the record the replica does not exist.
+ */
+import { OpError } from "../../shared/errors.js";
+import type { NewChild, ReplicaSettings, SplitReport } from "../../shared/types/control.js";
+import type { Index, ShardId } from "../../shared/types/ids.js";
+import { emptyMembership } from "../../shared/types/membership.js";
+import { completeConfig, type StoppedShard } from "../engine/index.js";
+import type { BootstrapRecord } from "../logdb/port.js";
+import { SnapshotReader } from "../rsm/index.js";
+import type { Parts } from "./parts.js";
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+/** What the objects of a host give to a split. */
+export interface SplitObjects {
+  /** Undefined unless a replica of objects runs here. `sealedIndex` is where the children begin. */
+  splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
+  /** Throws before the first byte unless the payload is that of a shard that is sealed under this id. */
+  childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
+}
+
+export interface ChildrenOrder {
+  readonly parentShardId: ShardId;
+  readonly splitId: number;
+  readonly settings: ReplicaSettings;
+  readonly children: readonly NewChild[];
+}
+
+interface Birth {
+  readonly parts: Parts;
+  readonly order: ChildrenOrder;
+  readonly parent: BootstrapRecord;
+  readonly index: Index;
+}
+
+const FIRST_TERM = 1;
+
+/** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
+export async function storeChildren(parts: Parts, objects: SplitObjects, order: ChildrenOrder): Promise<void> {
+  const { parentShardId: shardId, splitId, children } = order;
+  const { engine, logDb, env } = parts;
+  const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];
+  const parent = replica && logDb.state({ shardId, replicaId: replica.replicaId })?.bootstrap;
+  if (replica === undefined || parent === undefined || split?.splitId !== splitId || split.phase !== "sealed") {
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
+  }
+  const birth = { parts, order, parent, index: split.sealedIndex };
+  const stream = await replica.rsm.streamSnapshot(new AbortController().signal);
+  async function* whileWanted(): Chunks {
+    for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
+      const now = objects.splitOf(shardId);
+      if (now?.splitId !== splitId || now.phase === "open") throw new OpError("DL_ERR_CANCELED", "the split has ended");
+      // The stream uses its buffer again, while a child may still hold the chunk.
+      yield new Uint8Array(chunk);
+    }
+  }
+  const shared = new SharedChunks(whileWanted(), children.length);
+  const store = (child: NewChild): Promise<void> =>
+    engine
+      .whileStopped(child.shardId, (place) =>
+        land(birth, place, child, objects.childPayload(shared.read(), { ...child, splitId })),
+      )
+      .catch((error: unknown) => shared.fail(error));
+  await Promise.all(children.map(store));
+  await stream.close();
+  shared.throwIfFailed();
+}
+
+async function land({ parts, order, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
+  const { shardId, replicaId, membership } = child;
+  const name = `shard ${shardId} replica ${replicaId}`;
+  // As for every first start: a replica that has been here may have voted.
+  if (parts.logDb.isRemoved({ shardId, replicaId })) throw new OpError("DL_ERR_REPLICA_REMOVED", name);
+  const { incomplete } = parts.logDb.recovery();
+  if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);
+  const { kind, app } = parent;
+  const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
+  const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
+  const meta = await place.snapshots.create(
+    header,
+    async (sink) => {
+      for await (const bytes of payload) await sink.write(bytes);
+    },
+    new AbortController().signal,
+  );
+  const { assumeNew: _, ...config } = completeConfig({ shardId, replicaId, ...order.settings, managed: true });
+  await place.append({
+    shardId,
+    replicaId,
+    bootstrap: { join: true, kind, app, initial: emptyMembership(), config: JSON.stringify(config) },
+    snapshot: { meta, reset: true },
+    hardState: { term: FIRST_TERM, vote: 0, commit: index },
+  });
+}
+
+/** Gives each chunk to all readers, and takes the next one when all have asked for it. One failure ends all. */
+class SharedChunks {
+  readonly #source: AsyncIterator<Uint8Array>;
+  readonly #readers: number;
+  #waiting: ((step: Promise<IteratorResult<Uint8Array>>) => void)[] = [];
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(source: Chunks, readers: number) {
+    this.#source = source[Symbol.asyncIterator]();
+    this.#readers = readers;
+  }
+
+  read(): Chunks {
+    return { [Symbol.asyncIterator]: () => ({ next: () => this.#next() }) };
+  }
+
+  fail(error: unknown): void {
+    this.#failure ??= { error };
+    for (const wake of this.#waiting.splice(0)) wake(Promise.reject(error));
+  }
+
+  throwIfFailed(): void {
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  #next(): Promise<IteratorResult<Uint8Array>> {
+    return new Promise((resolve) => {
+      this.throwIfFailed();
+      if (this.#waiting.push(resolve) < this.#readers) return;
+      const step = this.#source.next();
+      for (const wake of this.#waiting.splice(0)) wake(step);
+    });
+  }
+}

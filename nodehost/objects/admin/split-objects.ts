@@ -1,0 +1,22 @@
+/** What the host needs of its objects to report splits to the masters, and to make the children of one. */
+import type { Timers } from "../../../shared/env/env.js";
+import { SPLIT_PHASES } from "../../../shared/types/control.js";
+import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";
+import { ShardMachine } from "../state/machine.js";
+import { childPayload } from "./split.js";
+
+export function splitObjects(
+  host: Pick<HostCalls, "machineOf">,
+  timers: Timers,
+): NonNullable<AttachedObjects["splits"]> {
+  const giveWay = (): Promise<void> => new Promise((resolve) => timers.soon(resolve));
+  return {
+    splitOf(shardId) {
+      const machine = host.machineOf(shardId);
+      if (!(machine instanceof ShardMachine)) return undefined;
+      const { splitId, phase, sealedIndex } = machine.split;
+      return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex };
+    },
+    childPayload: (payload, child) => childPayload(payload, { ...child, giveWay }),
+  };
+}
