@@ -40,6 +40,19 @@ groups:
         annotations:
           summary: "{{ $value }} shards have been below strength for half an hour"
           runbook: "RUNBOOK.md#shards-stay-below-strength"
+      # Only masters end a split, and hosts tell of it while no master leads. Masters do while the shard has no leader.
+      - alert: DrumlineShardFrozen
+        expr: max(drumline_object_frozen_seconds) > 60 or max(drumline_master_split_open_seconds) > 60
+        labels: { severity: page }
+        annotations:
+          summary: "A split has lasted {{ $value | humanizeDuration }}, and the objects of its shard may not answer"
+          runbook: "RUNBOOK.md#a-shard-stays-frozen"
+      - alert: DrumlineSplitsFailing
+        expr: max(max_over_time(drumline_master_split_failures[2m])) >= 3
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} splits of one keyspace were aborted in a row"
+          runbook: "RUNBOOK.md#splits-keep-failing"
       - alert: DrumlineReplicaStalled
         expr: drumline_replicas_stalled > 0
         for: 2m

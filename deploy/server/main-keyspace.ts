@@ -2,11 +2,11 @@
  * Brings a deployment of one process from its open directories to shards that answer. Each step looks at the state and
  * not at what this start has done, so it also completes a first start that was interrupted.
  */
-import { isRestoring } from "../../master/db/index.js";
+import { growthOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
-import { OpError } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appWith, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
@@ -61,9 +61,9 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
   if (faultOf(host) === "" && hosts.get(host.hostId)?.removed !== true) await host.learnFeatureLevel(featureLevel);
 }
 
-/** The options of the keyspace that are fixed at the first start. */
+/** The options with which the first start creates the keyspace. */
 interface MainShape {
-  readonly shards: number | undefined;
+  readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
 }
 
@@ -72,19 +72,48 @@ export async function ensureMain(starting: Starting, address: string, shape: Mai
   const { shards, storage } = shape;
   const { master, data, warn } = starting;
   const file = await readServeFile(data);
-  const found = master.store.view().keyspaces.get(MAIN)?.ranges.length;
+  const found = master.store.view().keyspaces.get(MAIN);
   if (found === undefined && file?.hadKeyspace === true) {
     const create = `drumline keyspace create ${MAIN} --app ${MAIN} --voters 1`;
     warn(`keyspace ${MAIN} was deleted: restore it from a backup, or begin anew with ${create}`);
   } else if (found === undefined) await createMain(address, shape);
-  else if (shards !== undefined && shards !== found) {
-    warn(`shards is ${shards}, but keyspace ${MAIN} keeps the ${found} shards of its first start`);
-  }
+  else if (shards === "auto") await turnOnAuto(found, address, warn);
+  else if (shards !== undefined) compareShards(found, shards, warn);
   const kept = storageOf(master.store.view().keyspaces.get(MAIN)?.spec.app ?? "");
   if (found !== undefined && (storage ?? kept) !== kept) {
     warn(`storage is ${storage}, but keyspace ${MAIN} keeps the storage ${kept}: change it with restore --storage`);
   }
   await markServeFile(data, "hadKeyspace");
+}
+
+/** A number that an operator has chosen stays, or each restart would undo that order. */
+async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Starting["warn"]): Promise<void> {
+  const { wanted } = growthOf(keyspace);
+  if (wanted === "auto") return;
+  if (wanted !== 0) {
+    warn(`shards is auto, but keyspace ${MAIN} was set to ${wanted} shards: ${changeTo("auto")}`);
+    return;
+  }
+  const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
+  try {
+    await admin.changeKeyspace(MAIN, { shards: "auto", reason: "the option shards is auto" });
+  } catch (error) {
+    warn(`shards is auto, but keyspace ${MAIN} keeps its shards for now: ${errorText(error)}`);
+  } finally {
+    admin.close();
+  }
+}
+
+function compareShards(keyspace: KeyspaceRecord, shards: number, warn: Starting["warn"]): void {
+  const { createdShards, wanted } = growthOf(keyspace);
+  const { length } = keyspace.ranges;
+  if (shards === createdShards || shards === length || shards === wanted) return;
+  const has = length === createdShards ? `keeps the ${length} shards of its first start` : `has ${length} shards`;
+  warn(`shards is ${shards}, but keyspace ${MAIN} ${has}${shards > length ? `: ${changeTo(shards)}` : ""}`);
+}
+
+function changeTo(shards: number | "auto"): string {
+  return `change that with drumline keyspace change ${MAIN} --shards ${shards}`;
 }
 
 async function createMain(address: string, { shards, storage }: MainShape): Promise<void> {

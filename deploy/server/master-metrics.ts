@@ -6,6 +6,7 @@
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { type PlanView, successorsOf, thrashOf } from "../../master/plan/index.js";
+import { splitFigures } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -37,6 +38,15 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
   set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
+  const splits = splitFigures(view);
+  set("splits_open", "Splits in progress", splits.open);
+  set(
+    "split_open_seconds",
+    "Age of the oldest split in progress, whose objects may wait; 0 if none",
+    splits.oldestMs / 1000,
+  );
+  set("split_failures", "Most splits in a row that were aborted in one keyspace that should grow", splits.failures);
+  set("shards_retired", "Shards that were split, and only forward calls", splits.retired);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
   set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
   const { complete, failed } = master.backups.endedAtMs;

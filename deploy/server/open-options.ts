@@ -59,8 +59,11 @@ export interface OpenDeploymentOptions extends OpenSettings {
    * on. For frameworks that evaluate a module again after an edit. Default false.
    */
   readonly reuse?: boolean | undefined;
-  /** Number of shards, 1 to 1,024. It is fixed at the first start. Default 12, which suits three machines. */
-  readonly shards?: number | undefined;
+  /**
+   * Number of shards at the first start, 1 to 1,024. With "auto" there is one at first, and shards are split as data and
+   * hosts are added; that also works for a directory that exists. Default 12.
+   */
+  readonly shards?: number | "auto" | undefined;
   /** Where the objects are kept beside the log. It is fixed at the first start. Default "memory". */
   readonly storage?: ObjectStorage | undefined;
   /**
@@ -174,7 +177,8 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
     Array.isArray(value) && value.length > 0 && value.every(isObjectDefinition);
   expect("objects", "an array of one or more definitions made by defineObject", isList);
   expect("data", "the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path));
-  integer("shards", 1, SHARDS_MAX);
+  const isCount = (n: unknown): boolean => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_MAX;
+  expect("shards", `an integer from 1 to ${SHARDS_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
   expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("effectsFinishMs", 0, TIMER_MS_MAX);

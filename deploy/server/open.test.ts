@@ -102,8 +102,26 @@ test("a directory is opened once at a time, also after it has moved, and a resta
   assert.equal(await drumline.object(Counter, "a").add(1), 2);
   const admin = adminOf(t, masterSocketOf(data));
   await admin.waitForKeyspace("main");
-  assert.ok(lines.includes("shards is 3, but keyspace main keeps the 2 shards of its first start"));
+  const next = "change that with drumline keyspace change main --shards 3";
+  assert.ok(lines.includes(`shards is 3, but keyspace main keeps the 2 shards of its first start: ${next}`));
   assert.ok(!lines.includes("shard.quorumLost"), lines.join());
+});
+
+test("automatic shards begin with one, can be turned on later, and yield to the number of an operator", async (t) => {
+  const start = async (data: string, order?: { readonly shards: number }) => {
+    const lines: string[] = [];
+    const drumline = await opened(t, data, { shards: "auto", logger: recording(lines) });
+    const admin = adminOf(t, masterSocketOf(data));
+    const { shards, wantedShards } = await admin.keyspace("main");
+    if (order !== undefined) await admin.changeKeyspace("main", order);
+    await drumline.close();
+    return [shards.length, wantedShards, ...lines.filter((line) => line.startsWith("shards is"))];
+  };
+  assert.deepEqual(await start(join(await tempDir(), "data")), [1, "auto"]);
+  const used = await copyOfUsed();
+  assert.deepEqual(await start(used, { shards: 2 }), [2, "auto"]);
+  const next = "change that with drumline keyspace change main --shards auto";
+  assert.deepEqual(await start(used), [2, 2, `shards is auto, but keyspace main was set to 2 shards: ${next}`]);
 });
 
 test("the storage of the first start stays, and another one is warned about", async (t) => {

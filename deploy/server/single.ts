@@ -48,7 +48,7 @@ export interface SingleOptions {
   readonly settings: SingleSettings;
   /** If one has objects and is named `main`, the keyspace of that name is created for it. */
   readonly apps: readonly App[];
-  readonly shards: number | undefined;
+  readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
   readonly calls: ObjectCallsOptions;
   readonly logger: Logger | undefined;

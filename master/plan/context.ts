@@ -5,6 +5,7 @@
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
 import type { HostView } from "../detect/index.js";
+import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import type { PlanMemory, PlanView } from "./types.js";
@@ -39,6 +40,8 @@ export class PlanContext {
   readonly #moving = new Map<HostId, number>();
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
+  #retired: RetiredCounts | undefined;
+  #leastTolerance: number | undefined;
   repairsOpen = 0;
   /** Hosts that should not lead as long as faster hosts can. */
   readonly slow: SlowHosts;
@@ -223,9 +226,20 @@ export class PlanContext {
     return this.view.db.quarantines.get(shardId)?.replicaIds.includes(replicaId) === true;
   }
 
-  /** Number of shards that the host leads, including the leaderships that this pass transfers to it. */
+  /** Number of shards that the host leads, without retired ones, and with those that this pass transfers to it. */
   leaders(hostId: HostId): number {
-    return (this.view.image.report(hostId)?.load.leaders ?? 0) + (this.#leadersGiven.get(hostId) ?? 0);
+    const reported = this.view.image.report(hostId)?.load.leaders ?? 0;
+    return reported - (this.#retiredCounts.leaders.get(hostId) ?? 0) + (this.#leadersGiven.get(hostId) ?? 0);
+  }
+
+  get #retiredCounts(): RetiredCounts {
+    this.#retired ??= retiredCounts(this.view, this.fresh);
+    return this.#retired;
+  }
+
+  get leastTolerance(): number {
+    this.#leastTolerance ??= leastToleranceOf(this.view.db);
+    return this.#leastTolerance;
   }
 
   /** Reserves a leadership transfer. Returns false if the limit is reached. */
@@ -281,6 +295,11 @@ export class PlanContext {
   /** Number of replicas that the host will have when all open moves are done. */
   balanceOf(hostId: HostId): number {
     return this.load(hostId) - (this.#outgoing.get(hostId) ?? 0);
+  }
+
+  /** Like `balanceOf`, without the replicas of retired shards. */
+  weightOf(hostId: HostId): number {
+    return this.balanceOf(hostId) - (this.#retiredCounts.replicas.get(hostId) ?? 0);
   }
 
   /** True if another move between these hosts is within the limits. */

@@ -52,6 +52,35 @@ test("alerts about objects fire for lasting trouble, also while leaders move, an
   ]);
 });
 
+test("a split that lasts a minute pages, and three that are aborted in a row make a ticket", { skip }, () =>
+  checkAlerts(
+    [
+      {
+        at: "2m",
+        series: { drumline_master_split_open_seconds: "0+15x10" },
+        firing: ['{alertname="DrumlineShardFrozen",severity="page"}'],
+      },
+      {
+        at: "2m",
+        series: {
+          'drumline_object_frozen_seconds{keyspace="main"}': "0+15x10",
+          drumline_master_split_open_seconds: "0x10",
+        },
+        firing: ['{alertname="DrumlineShardFrozen",severity="page"}'],
+      },
+      {
+        at: "2m",
+        series: { drumline_master_split_open_seconds: "2x10", drumline_master_split_failures: "2x10" },
+        firing: [],
+      },
+      // The leading master changes.
+      { at: "2m", series: { drumline_master_split_failures: "3x5 0x5" }, firing: [ticket("DrumlineSplitsFailing")] },
+      { at: "5m", series: { drumline_master_split_failures: "3x5 0x20" }, firing: [] },
+    ],
+    "DrumlineShardFrozen|DrumlineSplitsFailing",
+  ),
+);
+
 test("the alert about a failed backup lasts until any master completes one", { skip }, () => {
   const series = (complete: string) => ({
     'drumline_master_backup_failed_timestamp_seconds{instance="a"}': "200x60",

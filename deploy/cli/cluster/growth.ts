@@ -24,7 +24,7 @@ export interface GrowthOptions {
   /** Raft addresses of the setting `masters`. */
   readonly masters: readonly string[];
   /** For the keyspace of a new deployment. */
-  readonly shards: number | undefined;
+  readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
   readonly logger: Logger;
   readonly signal: AbortSignal;

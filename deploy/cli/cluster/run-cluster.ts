@@ -35,7 +35,7 @@ export interface ClusterServing {
   readonly output: Output;
   /** Path of the module of objects. */
   readonly module: string | undefined;
-  readonly shards: number | undefined;
+  readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
   readonly config: LoadedConfig<"serve">;
 }
@@ -145,7 +145,10 @@ async function grow({ output, shards, storage, config, settings, logger, life }:
     logger.info({ storage }, "--storage has no effect here: the first machine fixes it when the deployment begins");
   }
   if (shards !== undefined && growth?.kind !== "found") {
-    logger.info({ shards }, "--shards has no effect here: the first machine fixes it when the deployment begins");
+    logger.info(
+      { shards },
+      "--shards counts only on the first machine, when the deployment begins: see drumline keyspace change",
+    );
   }
   if (growth === undefined) return;
   const { masters, deploymentId } = settings;

@@ -9,7 +9,7 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
   const serve = program
     .command("serve [module]")
     .description("run a module of objects with its master and host, and keep all data in one directory")
-    .option("--shards <number>", "shards of the keyspace main, fixed at the first start (default 12)")
+    .option("--shards <number>", "shards of the keyspace main at the first start, or auto to let it grow (default 12)")
     .option("--storage <kind>", "where it keeps its objects, fixed at the first start: disk or memory (default)");
   addSettings(serve, "serve").action((module: string | undefined, flags: Flags) =>
     run(async ({ output, configPath }) => {

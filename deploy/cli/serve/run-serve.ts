@@ -1,9 +1,8 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
-import { OpError } from "../../../shared/errors.js";
 import { checkStorage } from "../../../shared/types/storage.js";
-import { SHARDS_MAX } from "../../server/names.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
+import { shardsOfFlag } from "../common/shard-count.js";
 
 /** Runs until the process is told to stop, and then ends it. */
 export async function runServe(
@@ -14,18 +13,11 @@ export async function runServe(
 ): Promise<never> {
   const { shards, storage, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
-  const serving = { output, module, shards: shardsOf(shards), storage: checkStorage(storage), config };
+  const serving = { output, module, shards: shardsOfFlag(shards), storage: checkStorage(storage), config };
   if (config.values.masters !== undefined) {
     const { runCluster } = await import("../cluster/run-cluster.js");
     return await runCluster(serving);
   }
   const { runSingle } = await import("./run-single.js");
   return await runSingle(serving);
-}
-
-function shardsOf(flag: unknown): number | undefined {
-  if (flag === undefined) return undefined;
-  const count = Number(flag);
-  if (/^\d+$/.test(String(flag)) && count >= 1 && count <= SHARDS_MAX) return count;
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `shards is ${JSON.stringify(flag)}, expected 1 to ${SHARDS_MAX}`);
 }

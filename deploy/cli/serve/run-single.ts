@@ -20,7 +20,7 @@ interface Serving {
   readonly output: Output;
   /** Path of the module of objects. */
   readonly module: string | undefined;
-  readonly shards: number | undefined;
+  readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
   readonly config: LoadedConfig<"serve">;
 }

@@ -5,6 +5,8 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
+import { growthOf } from "../../db/index.js";
+import { explainGrowth } from "../../plan/index.js";
 import {
   budgetText,
   type KeyspaceFigures,
@@ -45,6 +47,8 @@ function detailsOf(leading: Leading, figures: KeyspaceFigures): object {
   return {
     ...summaryOf(figures),
     app: record?.spec.app ?? "",
+    isAuto: record !== undefined && growthOf(record).wanted === "auto",
+    growth: record === undefined ? "" : explainGrowth(leading.view, record),
     alarms: sumOf(reports, ({ alarms }) => alarms),
     messages: sumOf(reports, ({ messages }) => messages),
     timers: sumOf(reports, ({ timers }) => timers),

@@ -65,10 +65,10 @@ function tabs(keyspaces, shown, more) {
   return h("p", { class: "tabs" }, links, more > 0 && h("small", {}, `and ${number(more)} more`));
 }
 
-function verdict({ name, app, shards, shardsReported, problems }, names) {
+function verdict({ name, app, shards, shardsReported, problems, isAuto, growth }, names) {
   const missing = shards - shardsReported;
   const level = problems.length > 0 ? "warn" : missing > 0 ? "idle" : "ok";
-  const sentence = (text) => h("p", { class: "problem" }, linked(`${text[0].toUpperCase()}${text.slice(1)}.`, names));
+  const sentence = (text) => linked(`${text[0].toUpperCase()}${text.slice(1)}.`, names);
   const why = "a shard needs a leader on a host of version 0.3 or later";
   return h(
     "section",
@@ -77,10 +77,16 @@ function verdict({ name, app, shards, shardsReported, problems }, names) {
     h(
       "div",
       {},
-      h("h1", {}, `Objects in ${name} `, h("small", {}, `app ${app}, ${plural(shards, "shard")}`)),
-      problems.map(sentence),
+      h(
+        "h1",
+        {},
+        `Objects in ${name} `,
+        h("small", {}, `app ${app}, ${plural(shards, "shard")}${isAuto ? " (auto)" : ""}`),
+      ),
+      problems.map((text) => h("p", { class: "problem" }, sentence(text))),
       problems.length > 0 && h("p", {}, nextStep(name)),
       level === "ok" && h("p", {}, "Nothing is failing, and nothing is overdue."),
+      Boolean(growth) && h("p", { class: "growth" }, sentence(growth)),
       missing > 0 && h("p", {}, `The figures lack ${plural(missing, "shard")}: ${why}.`),
     ),
   );

@@ -138,6 +138,9 @@ const STEPS = {
   promote: "promote to voter",
   remove: "remove the old one",
   addWitness: "add a witness",
+  freeze: "pause the shard",
+  createChildren: "make two new shards",
+  handOver: "hand over the slots",
 };
 const KINDS = {
   create: "Create",
@@ -147,6 +150,7 @@ const KINDS = {
   addWitness: "Add a witness to",
   remove: "Remove a replica of",
   move: "Move a replica of",
+  split: "Split",
   promote: "Promote a non-voting replica of",
 };
 

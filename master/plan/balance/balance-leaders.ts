@@ -6,6 +6,7 @@
  * again. A shard whose leadership was transferred is not balanced again for `coolMs`.
  */
 import type { HostId } from "../../../shared/types/ids.js";
+import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 import { EFFORT_APART, relieveHot, type StuckShard } from "./hot-shards.js";
@@ -50,7 +51,7 @@ export function* balanceLeaders(
   const counts = new Map<HostId, number>(hostIds.map((hostId) => [hostId, ctx.leaders(hostId)]));
   // Hosts report their number of leaders and their load. While both are even, only placement rules can require a
   // transfer.
-  const onlyRules = isEven(counts) && effortsOf(ctx, counts) === undefined;
+  const onlyRules = isEven(ctx, counts) && effortsOf(ctx, counts) === undefined;
   if (!onlyRules) for (const hostId of hostIds) counts.set(hostId, 0);
   const led: Led[] = [];
   let n = 0;
@@ -58,7 +59,8 @@ export function* balanceLeaders(
     n += 1;
     if (n % SHARDS_PER_SLICE === 0) yield;
     if (onlyRules && shard.spec.placement.length === 0) continue;
-    const claim = shard.tombstone ? undefined : ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
+    const isCounted = !shard.tombstone && retirementOf(ctx.view.db, shard.shardId) === undefined;
+    const claim = isCounted ? ctx.view.image.leaderOf(shard.shardId, ctx.fresh) : undefined;
     const count = claim === undefined ? undefined : counts.get(claim.hostId);
     if (claim === undefined || count === undefined) continue;
     counts.set(claim.hostId, count + 1);
@@ -87,8 +89,8 @@ function preferred(round: Round, { shard, hostId }: Led): void {
   if (best !== undefined) give(round, facts, best, "a placement rule requires the leader there");
 }
 
-function isEven(counts: Counts): boolean {
-  return Math.max(...counts.values()) - Math.min(...counts.values()) <= toleranceOf(counts);
+function isEven(ctx: PlanContext, counts: Counts): boolean {
+  return Math.max(...counts.values()) - Math.min(...counts.values()) <= toleranceOf({ ctx, counts });
 }
 
 const UNEVEN = "leaders.uneven";
@@ -104,8 +106,8 @@ export function keepUneven(ctx: PlanContext): void {
  */
 function* spread(round: Round, led: readonly Led[]): Generator<void, void, undefined> {
   const { ctx, counts } = round;
-  if (isEven(counts) || !ctx.held(UNEVEN, ctx.view.config.calmMs)) return;
-  const tolerance = toleranceOf(counts);
+  if (isEven(ctx, counts) || !ctx.held(UNEVEN, ctx.view.config.calmMs)) return;
+  const tolerance = toleranceOf(round);
   for (const [i, one] of led.entries()) {
     if (i % SHARDS_PER_SLICE === 0) yield;
     const { shard, hostId } = one;
@@ -155,14 +157,14 @@ function* relieve(round: Round, led: readonly Led[]): Generator<void, StuckShard
  * limit guarantees that the transfers end: a host with busy shards only gets a few leaders fewer.
  */
 function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Generator<void, void, undefined> {
-  const { ctx, counts } = round;
+  const { ctx } = round;
   const { coolest, hottest } = efforts;
   let { apart } = efforts;
   const eachLeader = efforts.most / Math.max(1, countOf(round, hottest));
   for (const [i, one] of led.entries()) {
     if (i % SHARDS_PER_SLICE === 0) yield;
     // After one more transfer the number of leaders must still be even, and the difference in load smaller than before.
-    if (countOf(round, coolest) + 2 - countOf(round, hottest) > toleranceOf(counts) || apart <= 2 * eachLeader) return;
+    if (countOf(round, coolest) + 2 - countOf(round, hottest) > toleranceOf(round) || apart <= 2 * eachLeader) return;
     if (one.hostId !== hottest || !mayLead(ctx, one, coolest)) continue;
     const facts = steady(ctx, one.shard);
     const target = facts === undefined ? undefined : candidates(round, facts).find((m) => m.hostId === coolest);

@@ -9,7 +9,7 @@
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Command, HostRecord, ShardRecord, ShardSpec } from "../../db/index.js";
-import { compareInTable, targetOf } from "../../db/index.js";
+import { compareInTable, retirementOf, targetOf } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
@@ -44,7 +44,7 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   if (hosts.length < 2 || !ctx.mayPlan) return NOTHING;
   const why = whyNotCalm(ctx, busy);
   if (why !== undefined) {
-    const uneven = spreadOf(hosts.map((h) => ctx.balanceOf(h.hostId)));
+    const uneven = spreadOf(hosts.map((h) => ctx.weightOf(h.hostId)));
     return uneven > toleranceOf(ctx, hosts) ? { actions: [], notDone: [{ shardId: 0, text: why }] } : NOTHING;
   }
   // Reports change slowly, and checking all shards in every pass would cost too much.
@@ -210,10 +210,10 @@ function move(ctx: PlanContext, facts: ShardFacts, { victim, to, reason }: Move)
   return commit(shardId, command, base.reason);
 }
 
-/** Two hosts are uneven if they differ by more replicas than this: 2, or 5 % of the mean. */
+/** Two hosts are uneven if they differ by more replicas than this: 1 or 2, or 5 % of the mean. */
 function toleranceOf(ctx: PlanContext, hosts: readonly HostRecord[]): number {
-  const sum = hosts.reduce((total, { hostId }) => total + ctx.balanceOf(hostId), 0);
-  return Math.max(2, Math.ceil((sum / hosts.length) * 0.05));
+  const sum = hosts.reduce((total, { hostId }) => total + ctx.weightOf(hostId), 0);
+  return Math.max(ctx.leastTolerance, Math.ceil((sum / hosts.length) * 0.05));
 }
 
 function spreadOf(counts: readonly number[]): number {
@@ -271,7 +271,7 @@ function* even({ ctx, hosts, recent, actions }: Evening): Generator<void, void, 
   const { movesMax } = ctx.view.config;
   for (let n = 0; n < movesMax; n++) {
     yield;
-    const byLoad = [...hosts].sort((a, b) => ctx.balanceOf(b.hostId) - ctx.balanceOf(a.hostId) || order(a, b));
+    const byLoad = [...hosts].sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId) || order(a, b));
     const action = evenOnce({ ctx, tolerance, opened, recent, reason: "fewer replicas there" }, byLoad);
     if (action === undefined) return;
     opened.add(action.shardId);
@@ -296,12 +296,12 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
   if (facts === undefined) return [];
   const tolerance = toleranceOf(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
-  followers.sort((a, b) => ctx.balanceOf(b.hostId) - ctx.balanceOf(a.hostId));
+  followers.sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId));
   for (const hostId of better) {
     const to = ctx.view.db.hosts.get(hostId);
     if (to === undefined || moved?.from.has(hostId) === true || !isRoomy(ctx, hostId)) continue;
     for (const victim of followers) {
-      const apart = ctx.balanceOf(hostId) + 1 - (ctx.balanceOf(victim.hostId) - 1);
+      const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(victim.hostId) - 1);
       if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayGo(ctx, facts, victim, to)) continue;
       const action = move(ctx, facts, { victim, to: hostId, reason: `the shard is hot, and ${hostId} is less busy` });
       ctx.noteCool(WAY);
@@ -325,7 +325,7 @@ function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | un
   const fewest = byLoad.filter(({ hostId }) => isRoomy(ctx, hostId)).reverse();
   for (const from of byLoad.slice(0, SIDES_MAX)) {
     for (const to of fewest.slice(0, SIDES_MAX)) {
-      const apart = ctx.balanceOf(from.hostId) - ctx.balanceOf(to.hostId);
+      const apart = ctx.weightOf(from.hostId) - ctx.weightOf(to.hostId);
       if (apart <= tolerance) break;
       if (!ctx.mayMove(from.hostId, to.hostId)) continue;
       const action = moveOne(step, from, to);
@@ -344,7 +344,7 @@ function moveOne({ ctx, opened, recent, reason }: Step, from: HostRecord, to: Ho
   for (let i = 0; i < replicas.length && tries < TRIES_MAX; i++) {
     const info = replicas[(start + i) % replicas.length];
     const shard = info === undefined || info.role === "witness" ? undefined : ctx.view.db.shards.get(info.shardId);
-    if (shard === undefined || opened.has(shard.shardId)) continue;
+    if (shard === undefined || opened.has(shard.shardId) || retirementOf(ctx.view.db, shard.shardId)) continue;
     const moved = recent.get(shard.shardId);
     if (moved?.hot === true || moved?.from.has(to.hostId) === true) continue;
     tries += 1;

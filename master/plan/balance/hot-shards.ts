@@ -114,7 +114,7 @@ interface Transfer {
 function transfer(round: Round, led: readonly Led[], { one, facts, to, efforts }: Transfer): boolean {
   const apart = countOf(round, to.hostId) + 1 - (countOf(round, one.hostId) - 1);
   const why = `it is hot, and ${one.hostId} is busier`;
-  if (apart <= toleranceOf(round.counts)) return give(round, facts, to, why);
+  if (apart <= toleranceOf(round)) return give(round, facts, to, why);
   let tried = 0;
   for (const other of led) {
     if (other.hostId !== to.hostId || round.done.has(other.shard.shardId)) continue;

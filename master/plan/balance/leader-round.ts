@@ -40,11 +40,11 @@ export function mayLead(ctx: PlanContext, { shard, hostId }: Led, to: HostId): b
 
 export type Counts = ReadonlyMap<HostId, number>;
 
-/** Two hosts are uneven if they differ by more leaderships than this: 2, or 5 % of the mean. */
-export function toleranceOf(counts: Counts): number {
+/** Two hosts are uneven if they differ by more leaderships than this: 1 or 2, or 5 % of the mean. */
+export function toleranceOf({ ctx, counts }: { readonly ctx: PlanContext; readonly counts: Counts }): number {
   let sum = 0;
   for (const count of counts.values()) sum += count;
-  return Math.max(2, Math.ceil((sum / counts.size) * 0.05));
+  return Math.max(ctx.leastTolerance, Math.ceil((sum / counts.size) * 0.05));
 }
 
 export function countOf({ counts }: Round, hostId: HostId): number {

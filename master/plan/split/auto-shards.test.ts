@@ -59,7 +59,7 @@ test("it rests with as many shards as hosts, however hot one of them is", () => 
 test("with more hosts than shards it splits the shard with the most slots", () => {
   const world = worldWith(4, [1, 1, 1]);
   const ranges = [0, 1_000, 15_000].map((firstSlot, i) => ({ firstSlot, shardId: i + 1 }));
-  assert.deepEqual(ask(world, { ranges }), { shardId: 2, atSlot: 5_667, reason: "there are 4 hosts for 3 shards" });
+  assert.deepEqual(ask(world, { ranges }), { shardId: 2, toward: 4, reason: "there are 4 hosts for 3 shards" });
   assert.equal(ask(world, { isCopy: true }), undefined);
   world.balanceUntilMs = 0;
   assert.match(waiting(world), /waits for its window$/);
@@ -82,12 +82,10 @@ test("it splits the largest shard that has reached the limit", () => {
   assert.equal(ask(worldWith(3, [49, 49, 49])), undefined);
   assert.deepEqual(ask(worldWith(3, [50, 60, 40])), {
     shardId: 2,
-    atSlot: 8_192,
     reason: "shard 2 has grown to 60 MB",
   });
   assert.deepEqual(ask(worldWith(1, [50], { voters: 1 })), {
     shardId: 1,
-    atSlot: 8_192,
     reason: "shard 1 has grown to 50 MB",
   });
 });
@@ -101,7 +99,6 @@ test("it leaves a long pause to the operator, and splits the other shards meanwh
   assert.match(waiting(worldWith(3, [900, 40, 40])), /about \d+ s; .* drumline shard split 1 --allow-pause$/);
   assert.deepEqual(ask(worldWith(3, [900, 40, 50])), {
     shardId: 3,
-    atSlot: 13_653,
     reason: "shard 3 has grown to 50 MB",
   });
 });
@@ -115,7 +112,7 @@ test("it splits nothing while the scheduler is paused or a host is missing, nor 
   world.commit({ kind: "holdShard", shardId: 1, untilMs: atMs + 1_000, reason: "test", atMs });
   assert.match(waiting(world), /: shard 1 is held by an operator: test$/);
   world.run(2_000);
-  assert.deepEqual(ask(world), { shardId: 1, atSlot: 1_638, reason: "shard 1 has grown to 50 MB" });
+  assert.deepEqual(ask(world), { shardId: 1, reason: "shard 1 has grown to 50 MB" });
   const other = [...world.hosts.values()].findIndex(({ replicas }) => !replicas.has(1)) + 1;
   world.kill(other);
   world.run(world.config.timing.suspectMs + 1_000);

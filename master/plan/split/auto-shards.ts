@@ -17,7 +17,6 @@ import { PlanContext } from "../context.js";
 import { whyUnfit } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
-import { cutSlot } from "./cut.js";
 import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
 
 /** Reported sizes lag by up to a quarter, so a shard is split before it has 64 MiB. */
@@ -27,13 +26,13 @@ const SHARDS_MAX = 1_024;
 const NO_OUTAGE: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
 
 export type AutoSplit =
-  | { readonly shardId: ShardId; readonly atSlot: number; readonly reason: string }
+  /** `toward`: the number of shards to which the split is a step. Without it the shard is halved. */
+  | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
   /** A split is due and is not made. The text says both, and names the keyspace. */
   | { readonly waiting: string };
 
 interface Part {
   readonly shardId: ShardId;
-  readonly firstSlot: number;
   readonly slots: number;
   /** Undefined while no leader reports it. */
   readonly sizeBytes: number | undefined;
@@ -41,7 +40,6 @@ interface Part {
 
 interface Wish {
   readonly part: Part;
-  /** The number of shards to which the split is a step; undefined if it only halves the shard. */
   readonly toward?: number;
   readonly reason: string;
   /** Why this shard is not split; undefined if it may be. */
@@ -59,16 +57,16 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
   const parts = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
     const sizeBytes = ctx.view.image.leaderOf(shardId, ctx.fresh)?.info.load?.sizeBytes;
-    return { shardId, firstSlot, slots: lastSlot - firstSlot + 1, sizeBytes };
+    return { shardId, slots: lastSlot - firstSlot + 1, sizeBytes };
   });
   const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
   const isFull = parts.length >= SHARDS_MAX;
   const obstacle = isFull ? `a keyspace has at most ${SHARDS_MAX} shards` : (wish.obstacle ?? whyNotNow(ctx));
-  const { shardId, firstSlot, slots } = wish.part;
-  if (obstacle === undefined) return { shardId, atSlot: cutSlot(firstSlot, slots, wish.toward), reason: wish.reason };
-  return { waiting: `keyspace ${keyspace.name} is not split although ${wish.reason}: ${obstacle}` };
+  const { part, toward, reason } = wish;
+  if (obstacle === undefined) return { shardId: part.shardId, ...(toward !== undefined && { toward }), reason };
+  return { waiting: `keyspace ${keyspace.name} is not split although ${reason}: ${obstacle}` };
 }
 
 /** The shards that are too large, the largest first. */

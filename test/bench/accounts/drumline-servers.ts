@@ -28,7 +28,7 @@ export const Account = defineObject("account", {
 `;
 
 /** `home` is the folder of a package, or of a built checkout. Without `shards` the keyspace has the default number. */
-export function drumline(name: string, home: string, shards?: number): System {
+export function drumline(name: string, home: string, shards?: number | "auto"): System {
   return { name, start: (directory, defer) => start(home, shards, directory, defer) };
 }
 
@@ -61,7 +61,12 @@ async function spreadLeaders(addresses: readonly string[]): Promise<void> {
   }
 }
 
-async function start(home: string, shards: number | undefined, directory: string, defer: Defer): Promise<Servers> {
+async function start(
+  home: string,
+  shards: number | "auto" | undefined,
+  directory: string,
+  defer: Defer,
+): Promise<Servers> {
   const module = join(directory, "accounts.mjs");
   await writeFile(module, application(home));
   const httpPorts = await freePortTriples(3);
@@ -77,6 +82,7 @@ async function start(home: string, shards: number | undefined, directory: string
   await cluster.startHosts(3);
   const { control, hosts } = cluster;
   const settings = { app: "accounts", ...(shards === undefined ? {} : { shards }) };
+  await eventually("all hosts", async () => (await control.hosts()).filter(({ state }) => state === "up").length === 3);
   await eventually("the keyspace", () => control.createKeyspace("main", settings));
   await control.waitForKeyspace("main", PATIENT);
   await spreadLeaders(hosts.map(({ apiAddress }) => apiAddress));

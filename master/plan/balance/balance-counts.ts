@@ -1,0 +1,30 @@
+/** What balancing counts. Retired shards hold nothing and do no work, so they are neither counted nor moved. */
+import type { HostId } from "../../../shared/types/ids.js";
+import { type MasterView, membersOfShard, retirementOf } from "../../db/index.js";
+import type { PlanView } from "../types.js";
+
+export interface RetiredCounts {
+  readonly replicas: ReadonlyMap<HostId, number>;
+  readonly leaders: ReadonlyMap<HostId, number>;
+}
+
+export function retiredCounts({ db, image }: PlanView, fresh: (hostId: HostId) => boolean): RetiredCounts {
+  const [replicas, leaders] = [new Map<HostId, number>(), new Map<HostId, number>()];
+  for (const { shardId } of db.splits.values()) {
+    const shard = db.shards.get(shardId);
+    if (shard === undefined || shard.tombstone || retirementOf(db, shardId) === undefined) continue;
+    for (const [, hostId] of membersOfShard(shard)) replicas.set(hostId, (replicas.get(hostId) ?? 0) + 1);
+    const leader = image.leaderOf(shardId, fresh)?.hostId;
+    if (leader !== undefined) leaders.set(leader, (leaders.get(leader) ?? 0) + 1);
+  }
+  return { replicas, leaders };
+}
+
+/**
+ * The difference between two hosts, in replicas or leaders, that balancing always accepts. A keyspace with automatic
+ * shards may have only one for each host, and then a difference of 2 leaves hosts without work.
+ */
+export function leastToleranceOf({ keyspaces }: MasterView): number {
+  for (const { growth } of keyspaces.values()) if (growth?.wanted === "auto") return 1;
+  return 2;
+}

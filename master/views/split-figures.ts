@@ -1,0 +1,23 @@
+/** Totals of the splits of all keyspaces, for metrics. */
+import { growthOf, type KeyspaceRecord, openSplits, retirementOf } from "../db/index.js";
+import type { PlanView } from "../plan/index.js";
+
+/** All are 0 without a view, as on a master that does not lead. */
+export function splitFigures(view: PlanView | undefined) {
+  if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, retired: 0 };
+  const { db, wallClockMs } = view;
+  const open = openSplits(db);
+  const most = (values: readonly number[]): number => values.reduce((a, b) => Math.max(a, b), 0);
+  return {
+    open: open.length,
+    oldestMs: most(open.map(({ begunAtMs }) => wallClockMs - begunAtMs)),
+    failures: most([...db.keyspaces.values()].map(failuresOf)),
+    retired: [...db.splits.values()].filter(({ shardId }) => retirementOf(db, shardId) !== undefined).length,
+  };
+}
+
+/** An operator ends the attempts by asking for the number of shards that the keyspace has. */
+function failuresOf(keyspace: KeyspaceRecord): number {
+  const { wanted, failures } = growthOf(keyspace);
+  return wanted === "auto" || wanted > keyspace.ranges.length ? failures : 0;
+}
