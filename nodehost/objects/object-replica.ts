@@ -180,6 +180,7 @@ export class ObjectReplica {
       courier: this.#courier,
       effects: this.#effects,
       waiting: this.#waiting,
+      splitCalls: this.#splitCalls,
     });
     this.#operated = {
       replica,
@@ -539,6 +540,10 @@ export class ObjectReplica {
       seen = revision;
       return encodeWatchAnswer(answer(machine));
     }, options);
+  }
+
+  get isFrozen(): boolean {
+    return this.#replica.machine.isFrozen;
   }
 
   /** What has run here since the last call. */

@@ -32,6 +32,7 @@ export class SplitCalls {
   /** Each ends one wait. */
   readonly #waits = new Set<(error?: OpError) => void>();
   #waitingCalls = 0;
+  #frozenSinceMs: number | undefined;
 
   constructor(replica: ReplicaPort) {
     this.#replica = replica;
@@ -39,7 +40,17 @@ export class SplitCalls {
 
   /** Call it when the shard's part in a split may have changed. */
   review(): void {
-    if (!this.#mustWait) for (const end of this.#waits) end();
+    if (this.#mustWait) {
+      this.#frozenSinceMs ??= this.#replica.env.now();
+      return;
+    }
+    this.#frozenSinceMs = undefined;
+    for (const end of this.#waits) end();
+  }
+
+  /** How long calls have had to wait at this replica; undefined if they need not. */
+  get frozenMs(): number | undefined {
+    return this.#frozenSinceMs === undefined ? undefined : this.#replica.env.now() - this.#frozenSinceMs;
   }
 
   close(code: ErrorCode): void {
@@ -95,7 +106,7 @@ export class SplitCalls {
       if (peers.watch === undefined) throw splitError(shardId);
       // The first value is a linearizable read of the child, so it is not older than any that the reader has seen.
       const limit = { timeoutMs: options.timeoutMs ?? TIMEOUT_MS, signal };
-      return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query), key }), limit);
+      return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query, true), key }), limit);
     });
   }
 
@@ -109,15 +120,17 @@ export class SplitCalls {
   }
 
   /** The form in which the child's gRPC service gives the call the same caller and checks (grpc/object-calls.ts). */
-  #forChild(call: Query): Query {
+  #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
     if (typeForBrowser(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
     // On the wire an empty name is no name, and `authorize` may trust a caller without one.
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
-    // Without TLS a host believes only the name in a marked call. A watch that needs schemas has no marked form.
-    const isMarked = caller !== undefined && needsSchema !== true && (!isOperationCall(call) || name === "follow");
+    // Without TLS a host believes only the name in a marked call. A watch that needs schemas has no marked form, so it
+    // has got its name from a certificate.
+    const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
+    const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_MARK + type, isFromServer: true } : plain;
   }
 }

@@ -28,6 +28,13 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
   return ~c >>> 0;
 }
 
+/** As `crc32` of the bytes from `start` up to `end`, without making a view of them. */
+export function crc32OfRange(bytes: Uint8Array, start: number, end: number): number {
+  let c = -1;
+  for (let i = start; i < end; i++) c = (c >>> 8) ^ (table[(c ^ (bytes[i] as number)) & 0xff] as number);
+  return ~c >>> 0;
+}
+
 /** As `crc32` of the text's bytes, without encoding it. Undefined unless the text is ASCII. */
 export function crc32OfAscii(text: string): number | undefined {
   return crc32OfWords([text]);

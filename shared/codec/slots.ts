@@ -2,7 +2,7 @@
  * Slots of a keyspace. A key belongs to one slot for ever, and each shard of the keyspace has a range of slots. Clients
  * and masters of all versions must agree, so these functions must never change.
  */
-import { crc32, crc32OfAscii } from "./crc32.js";
+import { crc32, crc32OfAscii, crc32OfRange } from "./crc32.js";
 
 /** Number of slots of every keyspace. */
 export const SLOTS = 16_384;
@@ -12,6 +12,11 @@ const utf8 = new TextEncoder();
 /** The slot of a key: CRC-32 (as in zlib) of its UTF-8 bytes, modulo 16,384. */
 export function slotOf(key: string): number {
   return (crc32OfAscii(key) ?? crc32(utf8.encode(key))) % SLOTS;
+}
+
+/** As `slotOf` the key whose UTF-8 lies from `start` up to `end`. */
+export function slotOfRange(bytes: Uint8Array, start: number, end: number): number {
+  return crc32OfRange(bytes, start, end) % SLOTS;
 }
 
 /** First slot of the range with this index, if `count` ranges of equal length cover all slots. */

@@ -34,6 +34,7 @@ test("the parsers refuse wrong fields, and cut or changed bytes, only with typed
   const good = {
     ...{ type: "room", key: "a", name: "add", collection: "rows", index: "rank", app: "app", id: "id", prefix: "" },
     ...{ after: 1, limit: 1, part: 0, forMs: 1, action: "drop", rows: [], timers: [], records: [], shardIds: [1] },
+    ...{ splitId: 1, children: [2, 3].map((shardId) => ({ shardId, firstSlot: shardId })) },
   };
   const odd = [undefined, null, -1, 0.5, 1n, "", [], [{ toString: 1 }], { toString: 1 }, new Uint8Array(1)];
   const bytes = encodeValue(good, "good");

@@ -594,6 +594,30 @@ export class ValueReader {
     }
   }
 
+  /** Passes over a text or bytes, and returns the offset at which they begin. */
+  skipBlob(): number {
+    return this.#take(this.varint());
+  }
+
+  /** Passes over a value without making it. It checks only as much as it needs to find the end. */
+  skipValue(depth = 0): void {
+    const tag = this.u8();
+    if (tag <= Tag.True || tag === Tag.Hole) return;
+    if (tag === Tag.Number) this.#take(8);
+    else if (tag <= Tag.NegativeInteger) this.varint();
+    else if (tag <= Tag.NegativeBigInt) this.skipBlob();
+    else if (depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
+    else if (tag === Tag.Date) this.skipValue(depth + 1);
+    else if (tag > Tag.Dictionary) throw new MalformedError(`tag ${tag} of a value is unknown`);
+    else {
+      for (let left = this.count(); left > 0; left--) {
+        if (tag === Tag.Object || tag === Tag.Dictionary) this.skipBlob();
+        else if (tag === Tag.Map) this.skipValue(depth + 1);
+        this.skipValue(depth + 1);
+      }
+    }
+  }
+
   #number(): number {
     const value = this.#bytes.readDoubleLE(this.#take(8));
     if (!Number.isFinite(value)) throw new MalformedError("a number in a value is not finite");

@@ -16,7 +16,13 @@ export type ObjectFault = (typeof OBJECT_FAULTS)[number];
 const HOSTS = [0, 1, 2];
 /** A downtime takes between one and two of these. */
 export const DOWNTIME_MS = 12 * 3_600_000;
+export const FIRST_CHILD = 101;
 const CATCH_UP_MS = 1_500;
+
+/** The replica of a shard on a host. As with masters, those of the shards that splits make have new ids. */
+export function replicaIdOf(shardId: number, number: number): number {
+  return (shardId < FIRST_CHILD ? 0 : 10 * shardId) + number + 1;
+}
 
 /** With times of day. */
 export interface Incident {
@@ -94,7 +100,8 @@ export class ObjectFaults {
       // A host that is cut off loses the lease of its attempts.
       await objects.pause((fault === "cutOff" ? 3_300 : 300) + random.int(900));
       network.heal();
-    } else if (fault === "transfer") objects.cluster.host(number).requestLeaderTransfer(shardId, 1 + random.int(3));
+    } else if (fault === "transfer")
+      objects.cluster.host(number).requestLeaderTransfer(shardId, replicaIdOf(shardId, random.int(3)));
     else if (fault === "rollingRestart") await this.#restartEach(number);
     else await this.#shutDown();
     this.#note(`end of ${fault}`);

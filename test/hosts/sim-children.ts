@@ -3,10 +3,14 @@
 import { childPayload, type ExportDescription, SnapshotReader, writeExport } from "../../nodehost/backups.js";
 import { type App, isOpError, type NodeHost } from "../../nodehost/index.js";
 import { defined } from "../../shared/assert.js";
+import { replicaIdOf } from "./object-faults.js";
 import { CONFIG, type SimObjects } from "./sim-objects.js";
 import { mayRepeat, type Range, type SimRegistry } from "./sim-registry.js";
 
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
+
+/** The parent was thawed or retired just now, or the host stops. */
+const PASSING = ["DL_ERR_INVALID_OPERATION", "DL_ERR_CLOSED", "DL_ERR_SHARD_NOT_STOPPED"];
 
 export interface Child extends Range {
   readonly parentId: number;
@@ -40,35 +44,46 @@ export class SimChildren {
   /** Call it when a host has started. */
   async start(number: number, app: App): Promise<void> {
     const host = this.#objects.cluster.host(number);
+    for (const child of this.#all) {
+      if (child.fate === "deleted" || !host.hasNodeInfo(child.shardId, replicaIdOf(child.shardId, number))) continue;
+      child.hosts.add(number);
+      await this.#start(child, host, number, app);
+    }
     this.#apps.set(host, app);
-    for (const child of this.#all.filter(({ hosts }) => hosts.has(number))) await this.#start(child, host, number);
   }
 
-  /** Resolves when the host has a replica, or the child was deleted. */
+  /** Resolves when the host has a replica, or has none because the child was deleted. */
   async create(child: Child, number: number): Promise<void> {
-    const machine = this.#objects.cluster.machine(number);
     if (!this.#all.includes(child)) this.#all.push(child);
-    while (child.fate !== "deleted" && !child.hosts.has(number)) {
-      const { host } = machine;
-      try {
-        if (host !== undefined && this.#apps.has(host))
-          await this.#registry.unless(() => machine.host !== host, this.#create(child, host, number));
-      } catch (error) {
-        const isLate = child.fate !== "open" && isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION";
-        if (machine.host === host && !isLate && !mayRepeat(error)) throw error;
-      }
-      await this.#objects.pause(20);
+    const isOver = (): boolean => child.fate === "deleted" || child.hosts.has(number);
+    while (!isOver()) await this.#onHost(number, (host) => this.#create(child, host, number));
+    while (child.fate === "open") await this.#objects.pause(20);
+    if (child.fate === "published") return;
+    // A host with data that it does not run never becomes ready.
+    for (let isGone = false; !isGone; ) {
+      isGone = await this.#onHost(number, async (host) => {
+        await host.stopReplica(child.shardId, replicaIdOf(child.shardId, number)).catch(() => {});
+        if (host.hasNodeInfo(child.shardId, replicaIdOf(child.shardId, number)))
+          await host.syncRemoveData(child.shardId, replicaIdOf(child.shardId, number));
+      });
     }
   }
 
-  delete(child: Child): void {
-    child.fate = "deleted";
-    for (const { host, number } of this.#objects.cluster.machines) this.#stop(child, host, number);
-  }
-
-  #stop({ shardId }: Child, host: NodeHost | undefined, number: number): void {
-    // Most hosts have no such replica.
-    host?.stopReplica(shardId, number + 1).catch(() => {});
+  /** False if the host is down, or the work must be repeated. */
+  async #onHost(number: number, work: (host: NodeHost) => Promise<void>): Promise<boolean> {
+    const machine = this.#objects.cluster.machine(number);
+    const { host } = machine;
+    try {
+      if (host !== undefined && this.#apps.has(host)) {
+        await this.#registry.unless(() => machine.host !== host, work(host));
+        return true;
+      }
+    } catch (error) {
+      const isPassing = mayRepeat(error) || (isOpError(error) && PASSING.includes(error.code));
+      if (machine.host === host && !isPassing) throw error;
+    }
+    await this.#objects.pause(20);
+    return false;
   }
 
   async #create(child: Child, host: NodeHost, number: number): Promise<void> {
@@ -76,18 +91,19 @@ export class SimChildren {
     const machine = cluster.machine(number);
     const isRepair = this.#objects
       .machines([child.parentId])
-      .some((one) => one.replicaId === number + 1 && one.split.children.length > 0);
+      .some((one) => one.replicaId === replicaIdOf(child.parentId, number) && one.split.children.length > 0);
     const made = isRepair ? defined(child.made, "the export of a child") : await this.#make(child, host);
     child.made ??= made;
     if (machine.host !== host) return;
     const from = `/child-${++this.#exports}`;
     await writeExport(machine.disk, from, made.description, streamOf(made.chunks));
     if (machine.host !== host) return;
-    await host.importReplica({ from, replicaId: number + 1, members: cluster.members(3) });
+    const members = new Map(cluster.machines.map((one) => [replicaIdOf(child.shardId, one.number), one.address]));
+    await host.importReplica({ from, replicaId: replicaIdOf(child.shardId, number), members });
     if (machine.host !== host) return;
     child.hosts.add(number);
     if (isRepair) this.repairs += 1;
-    await this.#start(child, host, number);
+    await this.#start(child, host, number, defined(this.#apps.get(host), "the app of a host"));
   }
 
   async #make(child: Child, host: NodeHost): Promise<Made> {
@@ -111,16 +127,12 @@ export class SimChildren {
     return { description: { ...parent, shardId, index, term: 1 }, chunks };
   }
 
-  async #start(child: Child, host: NodeHost, number: number): Promise<void> {
-    const isDeleted = (): boolean => child.fate === "deleted";
-    if (isDeleted()) return;
-    const config = { shardId: child.shardId, replicaId: number + 1, ...CONFIG };
-    try {
-      await host.startApp(new Map(), false, defined(this.#apps.get(host), "the app of a host"), config);
-    } catch (error) {
-      if (!isDeleted()) throw error;
-    }
-    if (isDeleted()) this.#stop(child, host, number);
+  async #start(child: Child, host: NodeHost, number: number, app: App): Promise<void> {
+    await host.startApp(new Map(), false, app, {
+      shardId: child.shardId,
+      replicaId: replicaIdOf(child.shardId, number),
+      ...CONFIG,
+    });
   }
 }
 

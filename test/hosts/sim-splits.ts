@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { defined } from "../../shared/assert.js";
 import { type Operations, operateWith, operationCall } from "../../shared/objects/operations.js";
-import type { Incident } from "./object-faults.js";
+import { FIRST_CHILD, type Incident } from "./object-faults.js";
 import { type Child, SimChildren } from "./sim-children.js";
 import { SHARDS, type SimKeyspace, type SimObjects } from "./sim-objects.js";
 import { type Range, SimRegistry, shardIn } from "./sim-registry.js";
@@ -83,6 +83,17 @@ export class SimSplits {
     looking.cancel();
   }
 
+  /** Splits the shard of this key, and repeats that until it is published. */
+  async splitAt(key: string): Promise<void> {
+    const { registry } = this.#parts;
+    const shardId = shardIn(registry.ranges, key);
+    for (;;) {
+      const parent = registry.ranges.find((range) => range.shardId === shardId);
+      if (parent === undefined) return;
+      await this.#split(parent);
+    }
+  }
+
   /** Call it when all replicas have caught up. Throws at the first broken invariant. */
   check(): void {
     const { objects, registry } = this.#parts;
@@ -139,8 +150,8 @@ export class SimSplits {
     const seen = this.#seen.get(parentId);
     if (seen !== undefined && seen.index <= sealedIndex) Object.assign(seen, { index: sealedIndex, isOpen: false });
     const ranges = [
-      { shardId: 2 * splitId + 1, firstSlot, lastSlot: middle - 1 },
-      { shardId: 2 * splitId + 2, firstSlot: middle, lastSlot },
+      { shardId: FIRST_CHILD + 2 * (splitId - 1), firstSlot, lastSlot: middle - 1 },
+      { shardId: FIRST_CHILD + 2 * (splitId - 1) + 1, firstSlot: middle, lastSlot },
     ];
     return ranges.map((range) => {
       const child: Child = { ...range, parentId, splitId, sealedIndex, hosts: new Set(), fate: "open" };
@@ -157,7 +168,7 @@ export class SimSplits {
   async #abort(parent: Range, splitId: number, children: readonly Child[]): Promise<void> {
     this.#note(`split ${splitId} is aborted`);
     this.counts.aborted += 1;
-    for (const child of children) this.#parts.children.delete(child);
+    for (const child of children) child.fate = "deleted";
     await this.#order(parent.shardId, "thaw", { splitId });
   }
 

@@ -36,6 +36,11 @@ export class ObjectShards {
   /** The feature level that the hosts support. */
   level = 3;
   levelOf = (_shardId: number): number => this.level;
+  /** Routes calls and messages. Raise `mapVersion` when it begins to answer differently. */
+  shardOf = (key: string): number => Number(key[0]) || 1;
+  mapVersion: number | undefined;
+  /** Sees each call between shards, and returns the form in which it arrives. */
+  onTheWay = (call: ObjectCall): ObjectCall => call;
   aheadMs = 0;
   /** The disk has room only for deletions. */
   isDiskFull = false;
@@ -82,7 +87,7 @@ export class ObjectShards {
     this.#open += 1;
     this.#number += 1;
     const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#confirmed };
-    const call = { shardId: shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
+    const call = { shardId: this.shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
     return this.#send(call)
       .finally(() => void this.#open--)
       .then(returnedBy);
@@ -148,14 +153,18 @@ export class ObjectShards {
     const deliver = async (call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> => {
       if (this.away.has(call.shardId)) throw new OpError("DL_ERR_UNREACHABLE", `shard ${call.shardId}`);
       this.deliveries.push(call.args.length);
-      return await this.#send(call, options);
+      return await this.#send(this.onTheWay(call), options);
     };
     return {
       env: this.env,
       budgets: this.heapBudgets?.add(machine) ?? FIXED_BUDGETS,
       shardId,
       machine,
-      peers: { shardOf: (_, key) => shardOf(key), call: deliver },
+      peers: {
+        shardOf: (_, key) => this.shardOf(key),
+        call: deliver,
+        ...(this.mapVersion !== undefined && { mapVersion: () => this.mapVersion ?? 0 }),
+      },
       time: () => this.now,
       level: () => this.levelOf(shardId),
       keepLevel() {},
@@ -177,8 +186,4 @@ export class ObjectShards {
       },
     };
   }
-}
-
-function shardOf(key: string): number {
-  return Number(key[0]) || 1;
 }

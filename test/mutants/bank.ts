@@ -6,6 +6,7 @@ import { EXACTLY_ONCE } from "./bank-once.js";
 import { RAFT } from "./bank-raft.js";
 import { RELEASES } from "./bank-releases.js";
 import { RIGHTS } from "./bank-rights.js";
+import { SPLITS } from "./bank-splits.js";
 import type { Mutant } from "./mutant.js";
 
 export const MUTANTS: readonly Mutant[] = [
@@ -16,4 +17,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...OUTSIDE_WORLD,
   ...RELEASES,
   ...RIGHTS,
+  ...SPLITS,
 ];

@@ -19,6 +19,8 @@ export interface Mutant {
   readonly system?: boolean;
   /** The simulator of objects hunts the bug, instead of those of the core and of hosts. */
   readonly objects?: boolean;
+  /** The simulator of splits hunts the bug, instead of those of the core and of hosts. */
+  readonly splits?: boolean;
   /** Why no simulation can detect the bug although one runs the file. Only `tests` hunt it then. */
   readonly unseen?: string;
 }

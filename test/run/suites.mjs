@@ -92,6 +92,7 @@ const SIMULATORS = [
   "test/hosts/idle-shards.test.ts",
   "test/hosts/releases.test.ts",
   "test/hosts/seeds.test.ts",
+  "test/hosts/splits.test.ts",
   "test/io/io-faults.long.test.ts",
   "test/sim/sim.test.ts",
   "test/system-sim/empty-master.test.ts",

@@ -3,15 +3,13 @@
  * a snapshot having all objects before the first row.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { decodeIndexValue, decodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { decodeValue, encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
-import { readObject } from "../state/stored-object.js";
+import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
+import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/objects/order.js";
+import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
+import { LEFT_OUT } from "../state/data-changes.js";
+import type { IndexSet } from "../state/index-sets.js";
+import { readRefs } from "../state/stored-object.js";
 import { TIMERS } from "../state/timer-rows.js";
-
-const LEFT_OUT = "!";
-interface IndexSet {
-  readonly indexes: readonly { start: string; filled: number; failed: number }[];
-}
 
 /** Length of the start of an index. */
 const START_CHARS = NUMBER_CHARS + 1;
@@ -21,52 +19,62 @@ type WriteRow = (w: ValueWriter) => unknown;
 
 /** The objects of one type. */
 interface Tally {
+  readonly type: string;
   all: number;
   kept: number;
-  /** Those that are kept, by version. */
+  /** Those that are kept, by version from 2 on. */
   readonly versions: Map<number, number>;
 }
 
 export class ChildRows {
-  readonly #has: (key: string) => boolean;
+  readonly #has: (slot: number) => boolean;
   /** The numbers of the sibling's collections and incarnations, as bits. One counter has given out both. */
   readonly #foreign = new Map<number, number>();
   readonly #types = new Map<string, Tally>();
   readonly #indexSets = new Map<string, IndexSet>();
   /** Number of the child's objects that an index leaves out, by its start. */
   readonly #leftOut = new Map<string, number>();
+  /** Most frames begin as the one before them. */
+  #last: Tally | undefined;
+  #prefix = "";
 
-  constructor(has: (key: string) => boolean) {
+  constructor(has: (slot: number) => boolean) {
     this.#has = has;
   }
 
-  keepsObject(r: ValueReader): boolean {
-    const { offset } = r;
-    const tally = this.#tallyOf(r.text());
+  /** `r` reads `bytes`, in which the object (state/stored-object.ts) goes up to `end`. */
+  keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
+    if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
+    const tally = this.#last;
     tally.all += 1;
-    if (this.#has(r.text())) {
-      r.varint();
-      const version = r.varint();
+    const isKept = this.#has(slotOfRange(bytes, r.skipBlob(), r.offset));
+    r.varint();
+    const version = r.varint();
+    if (isKept) {
       tally.kept += 1;
-      tally.versions.set(version, (tally.versions.get(version) ?? 0) + 1);
+      if (version > 1) tally.versions.set(version, (tally.versions.get(version) ?? 0) + 1);
       return true;
     }
-    r.seek(offset);
-    const { refs } = readObject(r, String);
-    for (const { id } of refs?.collections ?? []) this.#addForeign(id);
-    if (refs !== undefined && refs.incarnation !== 0) this.#addForeign(refs.incarnation);
+    r.varint();
+    r.skipValue();
+    if (r.offset >= end) return false;
+    const { collections, incarnation } = readRefs(new ValueReader(bytes.subarray(r.offset, end)));
+    for (const { id } of collections) this.#addForeign(id);
+    if (incarnation !== 0) this.#addForeign(incarnation);
     return false;
   }
 
   /** False also for the rows that `totals` replaces. */
   keepsRow(r: ValueReader): boolean {
-    const [prefix, key] = [r.text(), r.text()];
+    if (!r.skips(this.#prefix)) this.#prefix = r.text();
+    const prefix = this.#prefix;
+    if (prefix === "rows" || prefix === TIMERS || prefix === "due") {
+      r.varint();
+      if (prefix === "due") readNumber(r);
+      return !this.#isForeign(readNumber(r));
+    }
+    const key = r.text();
     switch (prefix) {
-      case "rows":
-      case TIMERS:
-        return !this.#isForeign(decodeNumber(key, 0));
-      case "due":
-        return !this.#isForeign(decodeNumber(key, NUMBER_CHARS));
       case "entries":
         return this.#keepsEntry(key);
       // Staged rows do not name their object. The child that does not get it discards them as abandoned.
@@ -75,7 +83,7 @@ export class ChildRows {
       case "counters":
         return true;
       case "indexSets":
-        this.#indexSets.set(key, decodeValue(r.blob()) as IndexSet);
+        this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));
         return false;
       case "versions":
       case "census":
@@ -89,7 +97,7 @@ export class ChildRows {
   *totals(): Iterable<WriteRow> {
     for (const [type, { versions }] of this.#types) {
       for (const [version, count] of versions) {
-        if (version > 1) yield row("versions", `${type} ${version}`, Buffer.from(String(count)));
+        yield row("versions", `${type} ${version}`, Buffer.from(String(count)));
       }
     }
     for (const [type, set] of this.#indexSets) {
@@ -106,8 +114,8 @@ export class ChildRows {
 
   #keepsEntry(key: string): boolean {
     const place = key.slice(START_CHARS);
-    if (!place.startsWith(LEFT_OUT)) return this.#has(decodeIndexValue(place).rest);
-    if (!this.#has(place.slice(LEFT_OUT.length))) return false;
+    if (!place.startsWith(LEFT_OUT)) return this.#has(slotOf(decodeIndexValue(place).rest));
+    if (!this.#has(slotOf(place.slice(LEFT_OUT.length)))) return false;
     const start = key.slice(0, START_CHARS);
     this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + 1);
     return true;
@@ -116,7 +124,7 @@ export class ChildRows {
   #tallyOf(type: string): Tally {
     let tally = this.#types.get(type);
     if (tally === undefined) {
-      tally = { all: 0, kept: 0, versions: new Map() };
+      tally = { type, all: 0, kept: 0, versions: new Map() };
       this.#types.set(type, tally);
     }
     return tally;
@@ -130,6 +138,13 @@ export class ChildRows {
   #isForeign(id: number): boolean {
     return ((this.#foreign.get(Math.floor(id / WORD_BITS)) ?? 0) & (1 << (id % WORD_BITS))) !== 0;
   }
+}
+
+function indexSetOf(value: unknown): IndexSet {
+  const indexes = isPlain(value) ? value["indexes"] : undefined;
+  const isIndex = (index: unknown): boolean => isPlain(index) && typeof index["filled"] === "number";
+  if (Array.isArray(indexes) && indexes.every(isIndex)) return value as IndexSet;
+  throw new MalformedError("the indexes of a type are not a list");
 }
 
 function row(prefix: string, key: string, value: Uint8Array): WriteRow {

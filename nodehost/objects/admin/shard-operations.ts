@@ -50,6 +50,7 @@ import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/pause.js";
+import { isInherited } from "../state/split.js";
 import type { Stored } from "../state/stored-object.js";
 import { awaitsVersion, isStopped, objectOf, type Task } from "../state/task-store.js";
 import type { Inbox } from "../tasks/inbox.js";
@@ -299,7 +300,9 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ...(machine.isFrozen && { isFrozen: true }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
-      [...announced].map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),
+      [...announced]
+        .filter(([id]) => !isInherited(id))
+        .map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),
     ),
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),

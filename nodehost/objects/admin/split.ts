@@ -12,7 +12,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { readMessage } from "../../../shared/objects/message.js";
-import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import {
   EMPTY_FRAME,
   type HeadView,
@@ -24,13 +24,13 @@ import {
 } from "../state/snapshot.js";
 import { inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
 import { isEffect } from "../state/task.js";
-import { readTask, writeTask } from "../state/task-store.js";
+import { readTask, type Task, writeTask } from "../state/task-store.js";
 import { ChildRows } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
 /** Input that is worked through between two turns of the event loop. */
-const SLICE_BYTES = 128 * 1024;
+const SLICE_BYTES = 64 * 1024;
 
 export interface ChildOptions {
   readonly splitId: number;
@@ -57,7 +57,8 @@ export async function* childPayload(payload: Chunks, options: ChildOptions): Chu
       unpaused += slice.length;
       if (unpaused < SLICE_BYTES) continue;
       unpaused = 0;
-      if (child.hasBytes) yield child.take();
+      const bytes = child.take();
+      if (bytes.length > 0) yield bytes;
       await giveWay();
     }
   }
@@ -68,27 +69,26 @@ export async function* childPayload(payload: Chunks, options: ChildOptions): Chu
 
 class ChildSnapshot {
   readonly #splitId: number;
-  readonly #has: (key: string) => boolean;
+  readonly #has: (slot: number) => boolean;
   readonly #rows: ChildRows;
   readonly #writer = new ValueWriter();
-  #pieces: Uint8Array[] = [];
+  readonly #pieces: Uint8Array[] = [];
+  /** The input that is being read, and the frames of it that are kept and not among the pieces yet. */
+  #input: Buffer = Buffer.alloc(0);
+  #reader = new ValueReader(this.#input);
+  #keptFrom = 0;
+  #keptTo = 0;
   /** Position in `SECTIONS` of the one that is being written. */
   #section = 0;
 
   constructor({ splitId, firstSlot, lastSlot }: ChildOptions) {
     this.#splitId = splitId;
-    this.#has = (key) => {
-      const slot = slotOf(key);
-      return firstSlot <= slot && slot <= lastSlot;
-    };
+    this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
     this.#rows = new ChildRows(this.#has);
   }
 
-  get hasBytes(): boolean {
-    return this.#pieces.length > 0;
-  }
-
   take(): Uint8Array {
+    this.#flush();
     return Buffer.concat(this.#pieces.splice(0));
   }
 
@@ -96,33 +96,56 @@ class ChildSnapshot {
     const splitId = this.#splitId;
     if (!isSealedBy(parent.split, splitId))
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
-    const { sealedIndex: index, announced } = parent.split;
+    const index = parent.split.sealedIndex;
+    const announced = new Map([...parent.split.announced].map(([id, one]) => [inheritedRunner(id), one]));
     const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
     const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNCOUNTED]));
     this.#write((w) => writeHead(w, { ...parent, ...counts, index, announced, holds: [], split }));
   }
 
-  onFrame(section: Section, r: ValueReader, frame: Uint8Array): void {
+  /** Objects and rows are many, so this allocates nothing for most of them. */
+  onFrame(section: Section, bytes: Buffer, start: number, end: number): void {
     if (section !== SECTIONS[this.#section]) this.enter(SECTIONS.indexOf(section));
-    if (this.#keeps(section, r)) this.#pieces.push(frame);
+    if (bytes !== this.#input) {
+      this.#flush();
+      this.#input = bytes;
+      this.#reader = new ValueReader(bytes);
+      this.#keptFrom = this.#keptTo = 0;
+    }
+    this.#reader.seek(start);
+    const isKept = this.#keeps(section, end);
+    if (this.#reader.offset > end) throw new MalformedError(`a frame of ${section} ends too early`);
+    if (!isKept) return;
+    if (this.#keptTo !== start - EMPTY_FRAME.length) {
+      this.#flush();
+      this.#keptFrom = start - EMPTY_FRAME.length;
+    }
+    this.#keptTo = end;
+  }
+
+  #flush(): void {
+    if (this.#keptFrom < this.#keptTo) this.#pieces.push(this.#input.subarray(this.#keptFrom, this.#keptTo));
+    this.#keptFrom = this.#keptTo;
   }
 
   /** Ends all sections before this position. */
   enter(position: number): void {
+    this.#flush();
     for (; this.#section < position; this.#section++) {
       if (SECTIONS[this.#section] === "rows") for (const write of this.#rows.totals()) this.#write(write);
       this.#pieces.push(EMPTY_FRAME);
     }
   }
 
-  #keeps(section: Section, r: ValueReader): boolean {
+  #keeps(section: Section, end: number): boolean {
+    const r = this.#reader;
     switch (section) {
       case "objects":
-        return this.#rows.keepsObject(r);
+        return this.#rows.keepsObject(r, this.#input, end);
       case "answers":
         return true;
       case "tasks":
-        return this.#keepsTask(r);
+        return this.#keepsTask(readTask(new ValueReader(this.#input.subarray(r.offset, end))));
       case "sent":
         throw new MalformedError("a sealed shard has a message in its outbox");
       case "rows":
@@ -130,19 +153,19 @@ class ChildSnapshot {
       case "givenUp":
         r.varint();
         r.varint();
-        return this.#has(readMessage(r).key);
+        return this.#has(slotOf(readMessage(r).key));
     }
   }
 
-  #keepsTask(r: ValueReader): boolean {
-    const task = readTask(r);
-    if (!this.#has(task.key)) return false;
+  #keepsTask(task: Task): boolean {
+    if (!this.#has(slotOf(task.key))) return false;
     if (!isEffect(task) || task.runner === 0) return true;
     this.#write((w) => writeTask(w, { ...task, runner: inheritedRunner(task.runner) }));
     return false;
   }
 
   #write(content: (w: ValueWriter) => unknown): void {
+    this.#flush();
     const w = this.#writer.begin("a frame");
     const start = w.beginFrame();
     content(w);

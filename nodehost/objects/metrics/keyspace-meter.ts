@@ -23,6 +23,7 @@ import type { ShardFigures } from "./shard-figures.js";
 /** A replica, as far as it is measured. */
 export interface Measured {
   readonly shardId: ShardId;
+  readonly isFrozen?: boolean;
   takeRuns(): TakenRuns;
   figures(): ShardFigures | undefined;
 }
@@ -56,6 +57,8 @@ export interface LedShards {
   effects: number;
   runningEffects: number;
   waitingMs: Peak;
+  frozen: number;
+  frozenMs: number;
   readonly budgets: Record<ShardBudget, Peak>;
 }
 
@@ -88,6 +91,8 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 export class KeyspaceMeter {
   readonly #options: MeterOptions;
   readonly #totals = new Tables(noTimedRuns);
+  /** For the last runs of a shard that a split has taken out of its keyspace. */
+  readonly #lastKeyspaces = new WeakMap<Measured, string>();
   #slices: Slice[] = [];
   #measuredMs: number;
 
@@ -104,15 +109,19 @@ export class KeyspaceMeter {
     const slice = this.#currentSlice();
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
+      const present = this.#options.keyspaceOf(replica.shardId);
+      // Other shards have the objects of a child that is not published yet, and of a parent afterwards.
+      const hasNoSlots = present === "" && replica.isFrozen === true;
+      const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.
-      const keyspace = this.#options.keyspaceOf(replica.shardId);
       if (keyspace === undefined) continue;
+      this.#lastKeyspaces.set(replica, keyspace);
       const led = keyspaces.get(keyspace) ?? noShards();
       keyspaces.set(keyspace, led);
       const taken = replica.takeRuns();
       for (const tables of [this.#totals, slice.runs]) addTaken(tables, keyspace, taken);
       for (const hot of taken.hotKeys) hotKeys.push({ keyspace, ...hot });
-      const figures = replica.figures();
+      const figures = hasNoSlots ? undefined : replica.figures();
       if (figures === undefined) continue;
       addShard(led, replica.shardId, figures);
       for (const [type, count] of figures.objects) objects.row(keyspace, type, "").count += count;
@@ -223,6 +232,8 @@ function noShards(): LedShards {
     effects: 0,
     runningEffects: 0,
     waitingMs: NO_PEAK,
+    frozen: 0,
+    frozenMs: 0,
     budgets,
   };
 }
@@ -240,6 +251,8 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.effects += figures.effects;
   led.runningEffects += figures.runningEffects;
   led.waitingMs = higher(led.waitingMs, figures.waitingMs);
+  if (figures.frozenMs !== undefined) led.frozen += 1;
+  led.frozenMs = Math.max(led.frozenMs, figures.frozenMs ?? 0);
   for (const name of Object.keys(led.budgets) as ShardBudget[]) {
     led.budgets[name] = higher(led.budgets[name], figures.budgets[name]);
   }

@@ -25,6 +25,7 @@ const DATA_GAUGES = [
   ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
   ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],
   ["object_effects_running", "runningEffects", "Attempts of effects that run, by keyspace"],
+  ["object_frozen_shards", "frozen", "Shards whose calls wait for a split, by keyspace"],
 ] as const;
 
 /** All metrics, also those without any series. */
@@ -76,6 +77,11 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
       "object_waiting_seconds",
       "Longest time for which an alarm, message, timer or effect has been overdue, by keyspace",
       ofKeyspaces(({ waitingMs }) => waitingMs.value / MS_PER_SECOND),
+    ),
+    gauge(
+      "object_frozen_seconds",
+      "Longest time for which a split has kept a shard from taking calls, by keyspace",
+      ofKeyspaces(({ frozenMs }) => frozenMs / MS_PER_SECOND),
     ),
     gauge(
       "object_budget_ratio",

@@ -34,6 +34,8 @@ export interface ShardFigures {
   readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
   readonly waitingMs: number;
+  /** How long a split has kept the shard from taking calls; undefined if it takes them. */
+  readonly frozenMs: number | undefined;
   /** The used share of each budget. At 1 the shard begins to refuse work. */
   readonly budgets: Readonly<Record<ShardBudget, number>>;
 }
@@ -43,6 +45,7 @@ interface Workers {
   readonly courier: Pick<Courier, "fullness">;
   readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
   readonly waiting: Pick<WaitList, "objects" | "bytes">;
+  readonly splitCalls: Pick<ShardFigures, "frozenMs">;
 }
 
 /** Work that is younger than this only waits for its turn. */
@@ -93,6 +96,7 @@ export class ShardGauge {
         return { type, method: name };
       }),
       waitingMs: this.#waitingMs(),
+      frozenMs: this.#workers.splitCalls.frozenMs,
       budgets: this.#budgets(),
     };
   }

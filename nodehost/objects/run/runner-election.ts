@@ -7,12 +7,16 @@
  * leader removes an announcement that is not repeated. Two runners at a time are safe: only one outcome fits.
  * The last old replica withdraws its announcement when its host closes, so that commands need not wait for that.
  *
+ * A child of a split begins with the announcements of its parent's replicas, which hold the place of its own. Nobody
+ * repeats them, so the leader removes them like those of silent replicas.
+ *
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
  */
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { LEVEL_4, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
+import { isInherited } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { versionsOf } from "./declarations.js";
 import { commit, OWN_REQUEST, type ReplicaPort, reachableLevel } from "./replica-port.js";
@@ -119,7 +123,9 @@ export class RunnerElection {
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
     // The announcement of a replica that was replaced during the release stays as long as an old replica leads.
-    const others = [...announced.keys()].filter((id) => id !== replicaId && !this.#replica.wasRemoved(id));
+    const others = [...announced.keys()].filter(
+      (id) => id !== replicaId && !isInherited(id) && !this.#replica.wasRemoved(id),
+    );
     return others.length > 0 && others.every((id) => this.#standsInFor.includes(id));
   }
 
@@ -147,7 +153,7 @@ export class RunnerElection {
     if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(OWN_REQUEST);
     this.#onChange();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
-    const isWaiting = leader.leaderId === machine.replicaId && this.#preferred.length > 0;
+    const isWaiting = leader.leaderId === machine.replicaId && this.#awaited().length > 0;
     const isMixed = isWaiting || this.#standsInFor.includes(leader.leaderId);
     if (!isWaiting) this.#missed.clear();
     if (isMixed && env.now() >= this.#nextRoundMs) {
@@ -164,17 +170,23 @@ export class RunnerElection {
     await commit(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
   }
 
+  /** The replicas whose announcements the leader removes unless they are repeated. */
+  #awaited(): number[] {
+    return [...new Set([...this.#preferred, ...[...this.#replica.machine.announced.keys()].filter(isInherited)])];
+  }
+
   async #forgetSilent(): Promise<void> {
     const { machine, env, shardId } = this.#replica;
     await this.#replica.readPoint(OWN_REQUEST);
     const before = this.#missed;
     this.#missed = new Map();
-    for (const replicaId of this.#preferred) {
+    for (const replicaId of this.#awaited()) {
       const index = machine.announced.get(replicaId)?.index ?? 0;
       const missed = before.get(index) ?? 0;
       this.#missed.set(index, missed + 1);
       if (missed < MISSED_ROUNDS_MAX && !this.#replica.wasRemoved(replicaId)) continue;
       await commit(this.#replica, versionsEntry(replicaId, new Map()));
+      if (isInherited(replicaId)) continue;
       env.logger.info(
         { shardId, replicaId },
         "a replica with other versions of the objects is silent, so the leader stops waiting for it",

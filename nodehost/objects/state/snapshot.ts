@@ -184,7 +184,8 @@ export async function readSnapshot(
     onHead: (head) => {
       version = versionOf(head);
     },
-    onFrame: (section, r) => {
+    onFrame: (section, bytes, start, end) => {
+      const r = new ValueReader(bytes.subarray(start, end));
       readers[section](r, version);
       r.end();
     },
@@ -198,8 +199,8 @@ export async function readSnapshot(
 
 export interface FrameListener {
   onHead(head: HeadView): void;
-  /** `r` reads the content. `frame` also has the length before it, and stays valid. */
-  onFrame(section: Section, r: ValueReader, frame: Uint8Array): void;
+  /** The content lies from `start` up to `end`, after its length. `bytes` has several frames, and stays valid. */
+  onFrame(section: Section, bytes: Buffer, start: number, end: number): void;
 }
 
 /** Cuts the bytes of a snapshot into frames, and knows to which part each belongs. The methods throw MalformedError. */
@@ -229,7 +230,7 @@ export class SnapshotFrames {
       const left = bytes.length - at;
       this.#need = left < HEAD_BYTES ? HEAD_BYTES : HEAD_BYTES + bytes.readUInt32LE(at);
       if (left < this.#need) break;
-      this.#read(bytes.subarray(at, at + this.#need));
+      this.#read(bytes, at + HEAD_BYTES, at + this.#need);
       at += this.#need;
     }
     this.#pieces = [bytes.subarray(at)];
@@ -242,17 +243,15 @@ export class SnapshotFrames {
     throw new MalformedError("a snapshot of objects is not complete");
   }
 
-  #read(frame: Buffer): void {
-    const r = new ValueReader(frame);
-    r.seek(HEAD_BYTES);
+  #read(bytes: Buffer, start: number, end: number): void {
     if (this.#head === undefined) {
-      this.#readHead(r);
+      this.#readHead(new ValueReader(bytes.subarray(start, end)));
       return;
     }
     const part = this.#open[0];
     if (part === undefined) throw new MalformedError("a snapshot of objects has bytes after its end");
-    const isEnd = !part.isCounted && r.isAtEnd;
-    if (!isEnd) this.#listener.onFrame(part.section, r, frame);
+    const isEnd = !part.isCounted && start === end;
+    if (!isEnd) this.#listener.onFrame(part.section, bytes, start, end);
     if (isEnd || (part.isCounted && --part.left === 0)) this.#open.shift();
   }
 

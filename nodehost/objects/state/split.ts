@@ -55,7 +55,7 @@ export const NEVER_SPLIT: SplitState = {
 /** The result of an entry that a frozen shard has refused. It has changed nothing. */
 export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
 
-/** Added to the replica that has claimed an attempt before a split, so that no replica of a child takes it for its own. */
+/** Added to the replicas of a parent in claims and announcements, so that no replica of a child takes one for itself. */
 const INHERITED_RUNNER = 2 ** 52;
 
 /** These change nothing that a child inherits, or they seal the shard. */
@@ -69,9 +69,12 @@ const KINDS_WHILE_FROZEN: readonly number[] = [
   EntryKind.Retire,
 ];
 
+/** Each begins with the sending shard. */
+const DELIVERY_KINDS: readonly number[] = [EntryKind.Messages, EntryKind.Envelopes, EntryKind.Rewind];
+
 /** True if a frozen shard applies this entry. `r` is just after its kind, and stays there. */
 export function appliesWhileFrozen(split: SplitState, kind: number, r: ValueReader): boolean {
-  if (kind !== EntryKind.Messages && kind !== EntryKind.Envelopes) return KINDS_WHILE_FROZEN.includes(kind);
+  if (!DELIVERY_KINDS.includes(kind)) return KINDS_WHILE_FROZEN.includes(kind);
   const { offset } = r;
   const from = r.varint();
   r.seek(offset);

@@ -94,7 +94,8 @@ function readBody(r: ValueReader, type: string, key: string): Stored {
   return { type, key, state, revision, version, size, refs, hash: undefined };
 }
 
-function readRefs(r: ValueReader): ObjectRefs {
+/** The references must be the rest of the input. */
+export function readRefs(r: ValueReader): ObjectRefs {
   const [collections, entries] = [r.items(readHead), r.items(() => r.text())];
   return { collections, entries, incarnation: r.isAtEnd ? 0 : r.varint(), baseVersion: r.isAtEnd ? 0 : r.varint() };
 }

@@ -1,0 +1,272 @@
+/** What the children of a split inherit, and how their snapshots are made. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { SLOTS, slotOf, slotOfRange } from "../../../shared/codec/slots.js";
+import { isOpError } from "../../../shared/errors.js";
+import { decodeIndexValue, encodeNumber, readNumber } from "../../../shared/objects/order.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { DiskObjectMachine } from "../state/disk-machine.js";
+import { deliveredEntry, levelEntry, rewindEntry, versionsEntry } from "../state/entry.js";
+import { indexStatusOf } from "../state/index-status.js";
+import { ObjectMachine } from "../state/machine.js";
+import { encodeEntry } from "../state/outcome.js";
+import { freezeEntry, retireEntry } from "../state/split.js";
+import { SlotCache } from "../table/slot-cache.js";
+
+const NEVER = new AbortController().signal;
+const giveWay = async (): Promise<void> => {};
+const KEYS = [...Array.from({ length: 16 }, (_, at) => `key ${at * at}`), "schlüssel", "鍵", "🔑"];
+const CHILDREN = [2, 3];
+const LOWER = { splitId: 1, firstSlot: 0, lastSlot: SLOTS / 2 - 1 };
+const HOUR_MS = 3_600_000;
+
+/** Its state has a value of every kind, because a child finds the rows of its sibling by passing over states. */
+function oddValues() {
+  const [dictionary, holes] = [Object.create(null), new Array(2)];
+  dictionary.a = [null, undefined, true, false, 0.5, -300, 2n ** 70n, -1n, "\ud800", new Uint8Array(3)];
+  return { dictionary, holes, map: new Map([["a", new Set([1])]]), dates: [new Date(-5), new Date(5)] };
+}
+
+function boxOf(version: number): ObjectDefinition {
+  const Box = defineObject("box", {
+    version,
+    initial: () => ({ name: "", rung: [] as string[], odd: oddValues() }),
+    collections: { lines: collection<number>() },
+    indexes: {
+      name(state) {
+        if (state.name === "bad") throw new Error("no value");
+        return state.name;
+      },
+    },
+    commands: {
+      fill({ state, collections, schedule, wakeAt, start, send, key, now }) {
+        state.name = key;
+        for (const isGarbage of [true, false]) {
+          for (let line = 0; line < 20; line++) collections.lines.append(line);
+          if (isGarbage) collections.lines.clear();
+        }
+        schedule("bell", now + HOUR_MS, "ring", "timer");
+        wakeAt(now + HOUR_MS);
+        start("fail");
+        send(Box, key, "late", now + HOUR_MS);
+      },
+      ring: ({ state }, what: string) => void state.rung.push(what),
+      late({ state, now }, fromMs: number) {
+        if (now < fromMs) throw new Error("too early");
+        state.rung.push("message");
+      },
+    },
+    alarm: ({ state }) => void state.rung.push("alarm"),
+    effects: { fail: { attempts: 1, run: () => Promise.reject(new Error("down")) } },
+    queries: { rung: ({ state }) => [...state.rung].sort() },
+  });
+  return Box;
+}
+
+async function filled(keys = KEYS): Promise<SplitShards> {
+  const shards = new SplitShards([boxOf(2)]);
+  for (const key of keys) await shards.call(key, "fill");
+  await shards.world.run(100);
+  return shards;
+}
+
+async function restored(chunks: readonly Uint8Array[]): Promise<ObjectMachine> {
+  const machine = new ObjectMachine(1, new Map(), { giveWay });
+  await machine.recoverFromSnapshot(streamOf(chunks), NEVER);
+  return machine;
+}
+
+test("each object goes to one child with its rows, index entries, timers and failed work, which then runs once", async () => {
+  const shards = await filled();
+  const recordsOf = (shardId: number) =>
+    shards.operate(shardId, "export", { type: "box", after: undefined, exact: true, withStamps: true });
+  const before = await recordsOf(1);
+  await shards.split(1);
+  await shards.world.run(2_000);
+  for (const shardId of CHILDREN) {
+    const own = before.filter(({ key }) => shards.shardOf(key) === shardId);
+    const keys = own.map(({ key }) => key);
+    assert.ok(keys.length > 3);
+    assert.deepEqual(await recordsOf(shardId), own);
+    const { data } = shards.machine(shardId);
+    assert.deepEqual(data.rowCounts(), { rows: 20 * keys.length, entries: keys.length });
+    assert.deepEqual([data.timers.count, data.versionCounts.above("box", 1)], [keys.length, keys.length]);
+    const { found } = await shards.operate(shardId, "find", {
+      type: "box",
+      index: "name",
+      limit: 99,
+      query: undefined,
+    });
+    assert.deepEqual(found.map(({ place }) => decodeIndexValue(place).rest).sort(), keys);
+    const { failing, givenUp = [] } = await shards.operate(shardId, "failing", {});
+    for (const list of [failing, givenUp]) assert.deepEqual(list.map(({ key }) => key).sort(), keys);
+  }
+  shards.aheadMs = HOUR_MS;
+  await shards.world.run(120_000);
+  for (const key of KEYS) assert.deepEqual(await shards.call(key, "rung"), ["alarm", "message", "timer"]);
+});
+
+test("revisions, incarnations, task ids and time go on from those of the parent", async () => {
+  const shards = await filled();
+  const parent = shards.machine();
+  const incarnations = KEYS.map((key) => parent.find("box", key)?.refs?.incarnation ?? 0);
+  const [index, lastTaskId, timeMs] = [parent.index, parent.tasks.lastId, parent.answers.timeMs];
+  await shards.split(1);
+  const child = shards.machine(shards.shardOf("new"));
+  assert.ok(child.answers.timeMs >= timeMs);
+  await shards.call("new", "fill");
+  assert.ok((child.find("box", "new")?.revision ?? 0) > index);
+  assert.ok((child.find("box", "new")?.refs?.incarnation ?? 0) > Math.max(...incarnations));
+  for (const { key, id } of child.tasks.all.values()) assert.equal(id > lastTaskId, key === "new");
+});
+
+test("a fill under way goes on in both children, and each counts what it leaves out", async () => {
+  const shards = new SplitShards([{ ...boxOf(1), indexes: {} }]);
+  const keys = Array.from({ length: 1_500 }, (_, at) => `k${at}`);
+  const isBad = (key: string): boolean => key.endsWith("00");
+  for (let from = 0; from < keys.length; from += 250) {
+    const records = keys
+      .slice(from, from + 250)
+      .map((key) => ({ type: "box", key, state: encodeValue({ name: isBad(key) ? "bad" : key }, "state") }));
+    await shards.operate(1, "import", { records, replace: false });
+  }
+  shards.definitions = [boxOf(1)];
+  await shards.restart();
+  await shards.world.when("a page is filled", () => (indexStatusOf(shards.machine())[0]?.filled ?? 0) > 0);
+  const split = await shards.seal(1);
+  const [{ isReady, failed } = { isReady: true, failed: 0 }] = indexStatusOf(shards.machine());
+  assert.ok(!isReady && failed > 0);
+  await shards.createChildren(split);
+  shards.publish(split);
+  await shards.finish(split);
+  await shards.world.run(2_000);
+  for (const shardId of CHILDREN) {
+    const own = keys.filter((key) => shards.shardOf(key) === shardId);
+    const [status] = indexStatusOf(shards.machine(shardId));
+    assert.deepEqual([status?.isReady, status?.failed], [true, own.filter(isBad).length]);
+    assert.equal(shards.machine(shardId).data.rowCounts().entries, own.length);
+  }
+});
+
+test("staged rows reach their object in one child, and the other one discards them", async () => {
+  const shards = new SplitShards([boxOf(1)]);
+  const rows = [[1, encodeValue(7, "row")] as const];
+  await shards.operate(1, "stage", { type: "box", collection: "lines", id: "s", part: 0, rows });
+  await shards.split(1);
+  const collections = [{ name: "lines", last: 1, rows: [], staged: { id: "s", parts: 1 } }];
+  const records = [{ type: "box", key: "a", state: encodeValue({ name: "a" }, "state"), collections }];
+  await shards.operate(shards.shardOf("a"), "import", { records, replace: false });
+  await shards.world.run(3 * HOUR_MS);
+  for (const shardId of CHILDREN)
+    assert.equal(shards.machine(shardId).data.rowCounts().rows, Number(shardId === shards.shardOf("a")));
+});
+
+test("a child depends neither on the chunks of its parent nor on entries after the seal, and needs that seal", async () => {
+  const shards = await filled();
+  const notSealed = { code: "DL_ERR_INVALID_OPERATION" };
+  await assert.rejects(childOf(await shards.snapshot(), LOWER), notSealed);
+  await shards.seal(1);
+  const child = Buffer.concat(await childOf(await shards.snapshot(), LOWER));
+  await shards.world.run(60_000);
+  await shards.operate(1, "hold", { id: "backup", forMs: 1_000 });
+  const entries = [versionsEntry(7, new Map([["box", 9]])), levelEntry(4), deliveredEntry([]), freezeEntry(1, 1)];
+  for (const cmd of [...entries, rewindEntry(1, 19, 0), encodeEntry(shards.now, [])])
+    shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
+  const later = Buffer.concat(await shards.snapshot());
+  const random = seededRandom(1);
+  for (const most of [1, 5, 300]) {
+    const chunks: Uint8Array[] = [];
+    for (let at = 0; at < later.length; at += chunks.at(-1)?.length ?? 0)
+      chunks.push(later.subarray(at, at + 1 + random.int(most)));
+    assert.deepEqual(Buffer.concat(await childOf(chunks, LOWER)), child);
+  }
+  await assert.rejects(childOf([later], { ...LOWER, splitId: 2 }), notSealed);
+});
+
+test("a large parent is worked through in slices, between which other work runs", async () => {
+  const shards = new SplitShards([boxOf(1)]);
+  const state = encodeValue({ name: "", text: "x".repeat(10_000) }, "state");
+  const records = Array.from({ length: 80 }, (_, at) => ({ type: "box", key: `k${at}`, state }));
+  await shards.operate(1, "import", { records, replace: false });
+  await shards.seal(1);
+  let turns = 0;
+  const child = await childOf([Buffer.concat(await shards.snapshot())], {
+    ...LOWER,
+    giveWay: async () => void turns++,
+  });
+  assert.ok(turns >= 10 && child.every(({ length }) => length < 100_000));
+});
+
+test("cut or changed snapshots of a parent and of a child are refused only with typed errors", async () => {
+  const shards = await filled(KEYS.slice(-4));
+  await shards.seal(1);
+  const parent = Buffer.concat(await shards.snapshot());
+  const child = Buffer.concat(await childOf([parent], LOWER));
+  const random = seededRandom(2);
+  const readers = [
+    { bytes: parent, read: (bytes: Uint8Array) => childOf([bytes], LOWER) },
+    { bytes: child, read: (bytes: Uint8Array) => restored([bytes]) },
+  ];
+  for (const { bytes, read } of readers) {
+    for (let round = 0; round < 1_000; round++) {
+      await assert.rejects(read(bytes.subarray(0, bytes.length - 1 - random.int(round % 2 ? 30 : bytes.length))));
+      const changed = Uint8Array.from(bytes);
+      changed[random.int(round % 4 === 0 ? 60 : bytes.length)] = random.int(256);
+      await read(changed).catch((error) => assert.ok(error instanceof MalformedError || isOpError(error), error));
+    }
+  }
+});
+
+test("the readers that make no values agree with those that do", () => {
+  const random = seededRandom(3);
+  const odd = Buffer.from(new ValueWriter().exact(oddValues()).finish());
+  for (let round = 0; round < 3_000; round++) {
+    const bytes = Uint8Array.from(odd, (byte) => (round > 0 && random.int(60) === 0 ? random.int(20) : byte));
+    const [end, skipped] = (["value", "skipValue"] as const).map((method) => {
+      const r = new ValueReader(bytes);
+      try {
+        r[method]();
+        return r.offset;
+      } catch (error) {
+        return assert.ok(error instanceof MalformedError && round > 0);
+      }
+    });
+    if (end !== undefined) assert.equal(skipped, end);
+    const number = (random.int(2 ** 32) - 2 ** 30) * 2 ** random.int(20);
+    assert.equal(readNumber(new ValueReader(Buffer.from(encodeNumber(number)))), number);
+  }
+  for (const key of KEYS)
+    assert.equal(slotOfRange(Buffer.from(`<${key}>`), 1, 1 + Buffer.byteLength(key)), slotOf(key));
+});
+
+test("on disk a child is the same as in memory, and a retired parent opens without its objects", async (t) => {
+  const shards = await filled();
+  const { children } = await shards.seal(1);
+  const parent = await shards.snapshot();
+  const opened = async (directory: string): Promise<DiskObjectMachine> => {
+    const machine = new DiskObjectMachine(1, new Map(), { giveWay, directory, cache: new SlotCache(20_000) });
+    t.after(() => machine.close());
+    await machine.open(NEVER);
+    return machine;
+  };
+  const retire = { index: shards.machine().index + 1, cmd: retireEntry({ splitId: 1, children }) };
+  for (const [payload, entries] of [
+    [await childOf(parent, LOWER), []],
+    [parent, [retire]],
+  ] as const) {
+    const directory = await tempDir();
+    const [memory, disk] = [await restored(payload), await opened(directory)];
+    await disk.recoverFromSnapshot(streamOf(payload), NEVER);
+    for (const machine of [memory, disk]) await machine.update(entries);
+    await disk.close();
+    const again = await opened(directory);
+    assert.deepEqual([await again.getHash(), again.split], [await memory.getHash(), memory.split]);
+    assert.equal(again.counts().size, entries.length === 0 ? 1 : 0);
+    await again.close();
+  }
+});

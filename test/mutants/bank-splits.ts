@@ -1,0 +1,110 @@
+/** Planted bugs of splits, at least one for each thing that must carry over (docs/internals/splitting.md). */
+import type { Mutant } from "./mutant.js";
+
+const CHILD = "nodehost/objects/admin/split.ts";
+const CHILD_HEAD = "{ ...parent, ...counts, index,";
+
+const BUGS: readonly Mutant[] = [
+  {
+    id: "sealed-parent-takes-commands",
+    file: "nodehost/objects/state/machine.ts",
+    find: "return this.#split.phase !== SplitPhase.Open;",
+    replace: "return this.#split.phase !== SplitPhase.Open && this.#split.phase !== SplitPhase.Sealed;",
+    invariant: "a parent and its child both take commands for a slot",
+  },
+  {
+    id: "late-freeze-is-obeyed",
+    file: "nodehost/objects/state/split.ts",
+    find: "if (kind === EntryKind.Thaw) return open;",
+    replace: "if (kind === EntryKind.Thaw) return NEVER_SPLIT;",
+    invariant: "a slot has no shard that takes commands after an aborted split",
+  },
+  {
+    id: "child-lacks-answers",
+    file: CHILD,
+    find: 'case "answers":\n        return true;',
+    replace: 'case "answers":\n        return false;',
+    invariant: "a call that is repeated across a split runs twice",
+  },
+  {
+    id: "child-lacks-message-numbers",
+    file: CHILD,
+    find: CHILD_HEAD,
+    replace: `${CHILD_HEAD} received: new Map(),`,
+    invariant: "a message that is delivered again after a split runs twice",
+  },
+  {
+    id: "courier-keeps-its-links",
+    file: "nodehost/objects/tasks/courier.ts",
+    find: "if (mapVersion !== this.#mapVersion) this.reset();",
+    replace: "",
+    invariant: "messages on their way to a parent never reach its children",
+  },
+  {
+    id: "refused-delivery-counts",
+    file: "nodehost/objects/tasks/inbox.ts",
+    find: "if (!takesMessagesOf(machine.split, from)) throw",
+    replace:
+      "if (!takesMessagesOf(machine.split, from)) return { closed: [], last: 0 };\n    if (!takesMessagesOf(machine.split, from)) throw",
+    invariant: "a message that a frozen shard refuses is lost",
+  },
+  {
+    id: "sealed-with-messages",
+    file: "nodehost/objects/state/machine.ts",
+    find: "if (this.#split.phase !== SplitPhase.Draining || this.#outbox.all.size > 0) return;",
+    replace:
+      "if (this.#split.phase !== SplitPhase.Draining) return;\n    for (const number of [...this.#outbox.all.keys()]) this.#outbox.remove(number);",
+    invariant: "the messages in the outbox of a parent are lost, and later ones overtake them",
+  },
+  {
+    id: "child-reuses-task-ids",
+    file: CHILD,
+    find: CHILD_HEAD,
+    replace: `${CHILD_HEAD} lastTaskId: 0,`,
+    invariant: "a task id is used twice, so one task replaces another",
+  },
+  {
+    id: "child-reuses-incarnations",
+    file: "nodehost/objects/admin/child-rows.ts",
+    find: 'case "counters":\n        return true;',
+    replace: 'case "counters":\n        return prefix !== "counters";',
+    invariant: "the number of an incarnation or of a collection is used twice",
+  },
+  {
+    id: "both-children-get-tasks",
+    file: CHILD,
+    find: "if (!this.#has(slotOf(task.key))) return false;",
+    replace: "",
+    invariant: "alarms and waiting messages run in both children",
+  },
+  {
+    id: "child-lacks-due-times",
+    file: "nodehost/objects/admin/child-rows.ts",
+    find: 'if (prefix === "due") readNumber(r);',
+    replace: 'if (prefix === "due") return false;',
+    invariant: "a timer from before a split never runs",
+  },
+  {
+    id: "child-owns-parents-attempts",
+    file: CHILD,
+    find: "runner: inheritedRunner(task.runner)",
+    replace: "runner: 0",
+    invariant: "an effect that runs during a split begins again beside it",
+  },
+  {
+    id: "watch-stays-at-parent",
+    file: "nodehost/objects/object-replica.ts",
+    find: "if (isRetired(machine)) throw frozenError();",
+    replace: "",
+    invariant: "a watch gets no value after a split",
+  },
+  {
+    id: "retired-parent-lists-nothing",
+    file: "nodehost/objects/admin/frozen-operations.ts",
+    find: 'keys: "waits",',
+    replace: 'keys: "runs",',
+    invariant: "a client with old ranges gets half a listing",
+  },
+];
+
+export const SPLITS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, splits: true }));
