@@ -96,7 +96,7 @@ test("a keyspace grows to equal ranges under calls, is never merged, and keeps i
   while (!isGrown) assert.deepEqual(new Set(await addAll()), new Set([++rounds]));
   assert.deepEqual(
     (await grown).shards.map(({ firstSlot }) => firstSlot),
-    [0, 5_461, 10_922],
+    [0, 5_461, 10_923],
   );
   await assert.rejects(
     masters.changeKeyspace("main", { shards: 2 }),

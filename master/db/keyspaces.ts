@@ -99,7 +99,16 @@ export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
 }
 
 export function growthOf({ growth, ranges }: KeyspaceRecord): Growth {
-  return growth ?? { createdShards: ranges.length, wanted: 0, allowsPause: false, failures: 0, failedAtMs: 0 };
+  return (
+    growth ?? {
+      createdShards: ranges.length,
+      wasCreatedAuto: false,
+      wanted: 0,
+      allowsPause: false,
+      failures: 0,
+      failedAtMs: 0,
+    }
+  );
 }
 
 /** True if these are the first slots of ranges that cover every slot once. */

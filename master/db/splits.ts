@@ -54,7 +54,9 @@ export interface SplitChild extends SlotBounds {
 
 /** How a keyspace grows. */
 export interface Growth {
+  /** How it was created, which a repeated creation is compared with. */
   readonly createdShards: number;
+  readonly wasCreatedAuto: boolean;
   /** Masters split shards until there are so many. 0 = only on an operator's command. */
   readonly wanted: number | "auto";
   /** The operator has accepted long pauses on the way to `wanted`. */
@@ -150,12 +152,15 @@ export function readSplit(r: ByteReader): SplitRecord {
 }
 
 export function writeGrowth(w: ByteWriter, g: Growth): void {
-  writeWanted(w.u64(g.createdShards), g).u64(g.failures).u64(g.failedAtMs);
+  writeWanted(w.u64(g.createdShards).u8(g.wasCreatedAuto ? 1 : 0), g)
+    .u64(g.failures)
+    .u64(g.failedAtMs);
 }
 
 export function readGrowth(r: ByteReader): Growth {
   return {
     createdShards: r.u64(),
+    wasCreatedAuto: r.bool(),
     wanted: readWanted(r),
     allowsPause: r.bool(),
     failures: r.u64(),

@@ -59,7 +59,7 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   }
   rememberOnlyKeyspace(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
-  const growth = { ...growthOf(record), wanted: c.isAuto ? "auto" : 0 } as const;
+  const growth = { ...growthOf(record), wasCreatedAuto: c.isAuto === true, wanted: c.isAuto ? "auto" : 0 } as const;
   // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
@@ -92,20 +92,22 @@ function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly 
   }
 }
 
-/** True if the command only repeats the one that created the keyspace. */
+/** True if the command only repeats the one that created the keyspace, or asks for the number that it is to have. */
 function isAsWanted(
   state: MasterState,
   known: KeyspaceRecord,
   { spec, shardIds, isAuto }: Of<"createKeyspace">,
 ): boolean {
-  const { createdShards, wanted } = growthOf(known);
+  const { createdShards, wasCreatedAuto, wanted } = growthOf(known);
   const isOwn = (shardId: ShardId, i: number): boolean =>
     shardId === 0 ||
     (known.ranges.length === createdShards
       ? shardId === known.ranges[i]?.shardId
       : known.ranges.some((range) => range.shardId === shardId) ||
         retirementOf(state, shardId)?.keyspace === known.name);
-  const isCount = isAuto ? wanted === "auto" : shardIds.length === createdShards || shardIds.length === wanted;
+  const isCount = isAuto
+    ? wasCreatedAuto || wanted === "auto"
+    : shardIds.length === createdShards || shardIds.length === wanted;
   return sameSpec(known.spec, spec) && isCount && shardIds.every(isOwn);
 }
 

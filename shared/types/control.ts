@@ -254,6 +254,9 @@ export interface HostLoad {
    * Average time in microseconds from a proposal on this host to its answer, over some seconds; 0 if there were none.
    */
   readonly writeMicros?: number;
+  /** Used heap after the last full collection, and its limit. Absent before the first one, and before version 0.4. */
+  readonly heapLiveBytes?: number;
+  readonly heapLimitBytes?: number;
 }
 
 /** Settings with which a host must run the replicas of a shard. */

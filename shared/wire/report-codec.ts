@@ -221,6 +221,12 @@ function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
     diskFull: m.diskFull === true,
     writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),
     writeMicros: uint(m.writeMicros, "writeMicros"),
+    ...(m.heapLimitBytes
+      ? {
+          heapLiveBytes: uint(m.heapLiveBytes, "heapLiveBytes"),
+          heapLimitBytes: uint(m.heapLimitBytes, "heapLimitBytes"),
+        }
+      : {}),
   };
 }
 

@@ -267,4 +267,28 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "one cut link makes masters call a quorum lost (M11)",
     tests: ["test/system-sim/silent-hosts.test.ts"],
   },
+  {
+    id: "published-parent-thaws",
+    file: "master/plan/split/split-steps.ts",
+    find: 'if (split.stage === "aborted") return undo(',
+    replace: 'if (split.stage !== "preparing") return undo(',
+    invariant: "a parent takes commands again although its children have its slots (M13)",
+    tests: ["test/system-sim/splits.long.test.ts"],
+  },
+  {
+    id: "published-without-voter",
+    file: "master/plan/split/split-steps.ts",
+    find: "const needed = missing.find(({ votes }) => votes);",
+    replace: "if (missing.length <= 2) return publish(running);\n  const needed = missing[0];",
+    invariant: "a child gets its slots while one of its voters has no replica (M13)",
+    tests: ["test/system-sim/splits.long.test.ts"],
+  },
+  {
+    id: "ended-split-not-aborted",
+    file: "master/db/update-operations.ts",
+    find: 'split.stage === "preparing") abortSplit(',
+    replace: 'split.stage === "undone") abortSplit(',
+    invariant: "a parent stays frozen after the operation of its split has ended (V9)",
+    tests: ["test/system-sim/splits.long.test.ts"],
+  },
 ];

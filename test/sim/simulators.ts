@@ -1,5 +1,5 @@
 /**
- * `npm run sim -- [core|hosts|objects|releases|splits|system] …`: the command line of all simulators. The first word chooses one; without it,
+ * `npm run sim -- [core|hosts|objects|releases|splits|system|system-splits] …`: the command line of all simulators. The first word chooses one; without it,
  * `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
@@ -9,6 +9,7 @@ const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   releases: () => import("../hosts/releases-main.js"),
   splits: () => import("../hosts/splits-main.js"),
   system: () => import("../system-sim/main.js"),
+  "system-splits": () => import("../system-sim/splits-main.js"),
 };
 
 const chosen = SIMULATORS[process.argv[2] ?? ""];

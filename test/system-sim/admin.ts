@@ -1,7 +1,9 @@
 /** Calls of the admin API on the leading master of a simulated system, without gRPC. */
+import { changeKeyspace } from "../../master/api/keyspaces.js";
 import { setLimits } from "../../master/api/limits.js";
 import { setShardDefaults } from "../../master/api/shard-defaults.js";
-import { updateShard } from "../../master/api/shard-orders.js";
+import { cancelOperation, updateShard } from "../../master/api/shard-orders.js";
+import { splitShard } from "../../master/api/split-shard.js";
 import { shardList } from "../../master/views/shard-views.js";
 import type { Ask } from "../../shared/client/masters/index.js";
 import { OpError } from "../../shared/errors.js";
@@ -20,6 +22,9 @@ export function adminOf(system: SimSystem): Ask {
     const handler = {
       [MASTER_SERVICE.listShards.path]: () => shardList(own, request),
       [MASTER_SERVICE.updateShard.path]: () => updateShard(own, own, request),
+      [MASTER_SERVICE.splitShard.path]: () => splitShard(own, request),
+      [MASTER_SERVICE.changeKeyspace.path]: () => changeKeyspace(own, own, request),
+      [MASTER_SERVICE.cancelOperation.path]: () => cancelOperation(own, request),
       [MASTER_SERVICE.setLimits.path]: () => setLimits(own, request),
       [MASTER_SERVICE.setShardDefaults.path]: () => setShardDefaults(own, SETTINGS, request),
     }[method.path];

@@ -39,6 +39,11 @@ export class Ledger {
     return this.#newest.keys();
   }
 
+  /** The replicas of an aborted split are removed, and no fault need spare them. */
+  forget(shardId: ShardId): void {
+    this.#newest.delete(shardId);
+  }
+
   newest(shardId: ShardId): Membership | undefined {
     return this.#newest.get(shardId);
   }
@@ -72,10 +77,11 @@ export class Ledger {
     return { shardId, before: newest, now };
   }
 
-  /** Records the first membership of a restored shard, which no replica applies as a change. */
+  /** Records the first membership of a restored shard or of the child of a split, which no replica applies as a change. */
   elected(hostId: HostId, shardId: ShardId): void {
     const lineage = this.#membershipOn(hostId, shardId)?.lineage ?? 0;
-    if (lineage > (this.newest(shardId)?.lineage ?? 0)) this.applied(hostId, shardId);
+    const isChild = !this.#newest.has(shardId) && this.#system.host(hostId)?.objects?.splits?.splitOf(shardId)?.splitId;
+    if (isChild || lineage > (this.newest(shardId)?.lineage ?? 0)) this.applied(hostId, shardId);
   }
 
   #membershipOn(hostId: HostId, shardId: ShardId): Membership | undefined {

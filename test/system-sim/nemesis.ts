@@ -5,6 +5,7 @@
  */
 import { LOOP_STEPS, type LoopStep } from "../../master/loop/index.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
+import type { SimKeyspace } from "./keyspace.js";
 import type { Ledger } from "./ledger.js";
 import type { Fault } from "./options.js";
 import { Orders } from "./orders.js";
@@ -12,12 +13,14 @@ import type { SimSystem } from "./system.js";
 import type { Tap } from "./tap.js";
 
 const OPENINGS: readonly Fault[] = ["longCrash", "longCrash", "lostDisk", "drain"];
+const DURING_SPLITS: readonly Fault[] = ["crash", "crashAll", "killLeaderAtStep", "killLeaderAtStep", "stallLeader"];
 const CALM_BUS = { lossRate: 0, duplicateRate: 0, reorderRate: 0 };
 
 export interface NemesisOptions {
   readonly system: SimSystem;
   readonly ledger: Ledger;
   readonly tap: Tap;
+  readonly keyspace: SimKeyspace | undefined;
   readonly note: (what: string) => void;
   /** Ends the process of a machine as a power loss does. */
   readonly kill: (number: number) => void;
@@ -52,6 +55,20 @@ export class Nemesis {
     else this.#try(OPENINGS[world.random.int(OPENINGS.length)] ?? "longCrash");
     if (options.faults.includes("planner")) this.#try("planner");
     this.#next();
+    if (this.#options.keyspace !== undefined) this.#nextSplit(this.#options.keyspace);
+  }
+
+  /** A split takes seconds and needs a healthy shard, so most get a fault of their own at a random step. */
+  #nextSplit(keyspace: SimKeyspace): void {
+    this.#after(this.#time(2, 20), () => {
+      this.#nextSplit(keyspace);
+      void keyspace.orderSplit().then((isTaken) => {
+        const { faults } = this.#system.options;
+        const fault = [...DURING_SPLITS, faults[this.#pick(faults.length)], "cancel" as const][this.#pick(9)];
+        if (!isTaken || fault === undefined) return;
+        this.#after(this.#time(0, 15), () => (fault === "cancel" ? keyspace.cancelSplit() : this.#try(fault)));
+      });
+    });
   }
 
   /** The host that is being drained. */

@@ -3,6 +3,7 @@
  * the fault classes are off in a run (swarm testing), so that frequent faults do not hide rare combinations.
  */
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
+import type { ObjectStorage } from "../../shared/types/storage.js";
 
 export const FAULTS = [
   // Hosts.
@@ -69,6 +70,13 @@ export interface SystemOptions {
   readonly goneForever: boolean;
   /** The masters know two spare masters: one that does not exist, and the spare machine, which a scenario starts. */
   readonly spareMaster?: boolean;
+  /** There is also a keyspace of objects with this storage, and its shards are split. */
+  readonly keyspace?: ObjectStorage;
+}
+
+/** Few other shards, so that the events of a run go to the splits. */
+export function keyspaceOptions(seed: number): Partial<SystemOptions> {
+  return { keyspace: seed % 2 === 0 ? "memory" : "disk", shards: 1 };
 }
 
 const STREAM = 0x513a7e;

@@ -223,7 +223,9 @@ export class Orders {
   }
 
   #delete(master: Master): boolean {
-    const living = [...master.store.view().shards.values()].filter((shard) => !shard.tombstone);
+    const living = [...master.store.view().shards.values()].filter(
+      (shard) => !shard.tombstone && shard.spec.app === "kv",
+    );
     if (living.length < 3) return false;
     const { shardId } = living[this.#system.world.random.int(living.length)] ?? { shardId: 0 };
     return this.#commit(master, { kind: "tombstoneShard", shardId, reason: "no longer wanted", atMs: this.#nowMs });

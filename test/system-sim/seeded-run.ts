@@ -9,6 +9,7 @@ import type { SimMachine } from "../hosts/sim-cluster.js";
 import { leftovers, movedTooMuch, needed, openOperations, records, whyNotWhole } from "./calm.js";
 import { Clients } from "./clients.js";
 import { allInvariants, type Invariant, type Sight } from "./invariants/index.js";
+import { OBJECTS_APP, SimKeyspace } from "./keyspace.js";
 import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
 import { drawOptions, type Fault, type SystemOptions } from "./options.js";
@@ -30,6 +31,9 @@ export interface SystemResult {
   readonly changes: number;
   readonly requests: number;
   readonly faults: ReadonlyMap<Fault, number>;
+  /** Number of splits that were published, and of those that were aborted. */
+  readonly splits: number;
+  readonly abortedSplits: number;
   /** The last events, oldest first. */
   readonly log: readonly string[];
 }
@@ -47,6 +51,7 @@ export class SystemRun {
   readonly clients: Clients;
   readonly nemesis: Nemesis;
   readonly tap: Tap;
+  readonly keyspace: SimKeyspace | undefined;
   readonly #invariants: readonly Invariant[];
   readonly #log: string[] = [];
   #problem = "";
@@ -84,7 +89,10 @@ export class SystemRun {
     const sight: Sight = { system, ledger: this.ledger, blindMs, fail: (text) => this.fail(text) };
     this.#invariants = allInvariants(sight);
     this.clients = new Clients(system, this.ledger);
+    this.keyspace = options.keyspace && new SimKeyspace(system, (what) => this.note(what));
+    system.objects = this.keyspace;
     this.nemesis = new Nemesis({
+      keyspace: this.keyspace,
       system,
       ledger: this.ledger,
       tap: this.tap,
@@ -137,7 +145,7 @@ export class SystemRun {
         if (seen === undefined) return;
         if (seen.before !== undefined) this.#changes += 1;
         this.note(`shard ${shardId} is at ${seen.now.configChangeIndex}`);
-        this.clients.serve(shardId);
+        if (!this.#holdsObjects(machine, shardId)) this.clients.serve(shardId);
         for (const each of this.#invariants) each.onMembership?.(seen);
       },
       leaderUpdated: ({ shardId }) => this.ledger.elected(this.system.hostIdOf(machine.number), shardId),
@@ -145,7 +153,18 @@ export class SystemRun {
     };
   }
 
+  #holdsObjects({ host }: SimMachine, shardId: ShardId): boolean {
+    return this.keyspace !== undefined && host?.getShardInfo(shardId, { skipStateHash: true }).app === OBJECTS_APP;
+  }
+
+  #aborted(): ShardId[] {
+    return (records(this) ?? []).flatMap(({ shardId, spec, tombstone }) =>
+      tombstone && spec.app === OBJECTS_APP ? [shardId] : [],
+    );
+  }
+
   #sample(): void {
+    if (this.keyspace !== undefined) for (const shardId of this.#aborted()) this.ledger.forget(shardId);
     this.ledger.sample();
     for (const each of this.#invariants) each.sample?.();
   }
@@ -167,7 +186,8 @@ export class SystemRun {
       if (master !== undefined && made < options.shards) orders.create(master);
       return made < options.shards ? "V1: shards are not made" : "";
     }, limitMs);
-    await this.#until(() => whyNotWhole(this), limitMs);
+    await this.#until(() => this.keyspace?.create() || whyNotWhole(this), limitMs);
+    this.keyspace?.startClients();
   }
 
   /** Runs the configured number of events with faults. */
@@ -190,6 +210,8 @@ export class SystemRun {
     await this.#until(() => this.#whyNotBack(), limitMs);
     await this.#until(() => whyNotWhole(this), limitMs);
     clients.stop();
+    this.keyspace?.stop();
+    await this.#until(() => this.keyspace?.whyBusy() ?? "", limitMs);
     await this.#until(() => (clients.openCount === 0 ? "" : "R18: requests are open"), limitMs);
     // Balancing may continue for a while, and leftovers are kept for a while.
     await this.#until(() => this.#whyNotQuiet(), limitMs);
@@ -209,11 +231,14 @@ export class SystemRun {
       const [problem] = await clients.problemsOf(shardId);
       if (problem !== undefined) this.fail(`V6: ${problem}`);
     }
+    for (const problem of (await this.keyspace?.problems()) ?? []) this.fail(`V6: ${problem}`);
     this.#stopIfBroken();
   }
 
   #living(): ShardId[] {
-    return (records(this) ?? []).filter(({ tombstone }) => !tombstone).map(({ shardId }) => shardId);
+    return (records(this) ?? [])
+      .filter(({ tombstone, spec }) => !tombstone && spec.app === "kv")
+      .map(({ shardId }) => shardId);
   }
 
   #whyNotBack(): string {
@@ -263,6 +288,7 @@ export class SystemRun {
 
   result(): SystemResult {
     const { world } = this.system;
+    const appends = this.clients.history.operations.filter((o) => o.kind === "append" && o.outcome === "ok");
     return {
       seed: this.options.seed,
       options: this.options,
@@ -270,10 +296,12 @@ export class SystemRun {
       trace: world.trace,
       events: world.fired,
       virtualMs: world.nowMs,
-      acknowledged: this.clients.history.operations.filter((o) => o.kind === "append" && o.outcome === "ok").length,
+      acknowledged: appends.length + (this.keyspace?.acknowledged ?? 0),
       changes: this.#changes,
       requests: this.#requests,
       faults: this.nemesis.counts,
+      splits: this.keyspace?.splits ?? 0,
+      abortedSplits: this.#aborted().length / 2,
       log: this.#log.slice(-LOG_MAX),
     };
   }

@@ -8,9 +8,10 @@ import { PlannerRounds, type PlannerRunner } from "../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../master/detect/index.js";
 import { type KnownMasters, Master, type MasterOptions } from "../../master/loop/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";
-import type { HostListeners, NodeHost, NodeHostOptions } from "../../nodehost/index.js";
+import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
+import type { Env } from "../../shared/env/env.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
@@ -56,6 +57,8 @@ export class SimSystem {
   brokerDownSince: number | undefined;
   /** The planner module of the masters. */
   planner: PlannerRunner["ask"] = async () => [];
+  /** The objects of the hosts, if there is a keyspace. */
+  objects: { appOf(number: number, env: Env): App; serve(host: NodeHost): void } | undefined;
   /** Masters that start without the module. */
   readonly withoutPlanner = new Set<number>();
   /** Processor time that each host has used. Only scenarios raise it. */
@@ -174,7 +177,8 @@ export class SimSystem {
   }
 
   async #openHost(number: number): Promise<void> {
-    await this.cluster.openHost(number);
+    const host = await this.cluster.openHost(number);
+    this.objects?.serve(host);
     this.#cameUp(number);
   }
 
@@ -209,7 +213,7 @@ export class SimSystem {
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       labels: zone === "" ? {} : { zone },
-      apps: [machine.sickness.infect(kvApp())],
+      apps: [machine.sickness.infect(kvApp()), ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
       master: { nats: this.#connect(machine, "host"), reportIntervalMs, peerSilenceMs: peerEvidenceMs },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),

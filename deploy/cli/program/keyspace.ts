@@ -152,8 +152,7 @@ async function changeKeyspace({ output, admin }: Call, name: string, flags: Chan
   await tell(output, result);
   if (flags.wait !== true || result.dryRun) return;
   const keyspace = await untilGrown({ output, admin }, name);
-  if (output.json) output.object(keyspace);
-  else output.line(`keyspace ${name} has ${keyspace.shards.length} shards`);
+  if (!output.json) output.line(`keyspace ${name} has ${keyspace.shards.length} shards`);
 }
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */

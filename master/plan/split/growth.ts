@@ -7,6 +7,7 @@ import { PlanContext } from "../context.js";
 import { commit } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView, Reason } from "../types.js";
 import { autoSplit } from "./auto-shards.js";
+import { cutSlot } from "./cut.js";
 import { expectedPauseMs } from "./pause.js";
 import {
   keyspaceObstacle,
@@ -21,9 +22,12 @@ import {
 
 /** The wait after an aborted split, as a multiple of `retryMs`. It doubles with each further one. */
 const BACKOFF_RETRIES = 4;
+/** Number of shards that one pass tries, if the first ones cannot be split now. */
+const WISHES_MAX = 8;
 
 interface Share {
   readonly shardId: ShardId;
+  readonly firstSlot: number;
   readonly slots: number;
   pieces: number;
 }
@@ -58,8 +62,8 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
 }
 
 /** An operator's split of one shard, in half. Throws what keeps it from beginning. */
-export function orderHalving(view: PlanView, wish: Omit<SplitWish, "pieces">): OrderedSplit {
-  return orderSplit(contextOf(view), { ...wish, pieces: 2 });
+export function orderHalving(view: PlanView, wish: SplitWish): OrderedSplit {
+  return orderSplit(contextOf(view), wish);
 }
 
 export interface GrowthForecast {
@@ -126,27 +130,24 @@ function nextSplit(
   return waits(why);
 }
 
-/** Number of shards that one pass tries, if the first ones cannot be split now. */
-const WISHES_MAX = 8;
-
 function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | { readonly waiting: string } {
   const next = autoSplit(ctx, keyspace);
   if (next === undefined || "waiting" in next) return next ?? [];
-  const toward = "toward" in next && typeof next.toward === "number" ? next.toward : 0;
-  const pieces = sharesOf(keyspace, toward).find(({ shardId }) => shardId === next.shardId)?.pieces ?? 2;
-  return [{ keyspace, shardId: next.shardId, pieces, reason: next.reason }];
+  return [{ keyspace, ...next }];
 }
 
 function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
   const reason = `it has ${keyspace.ranges.length} of ${wanted} shards`;
-  return sharesOf(keyspace, wanted).map(({ shardId, pieces }) => ({ keyspace, shardId, pieces, reason }));
+  return sharesOf(keyspace, wanted).map(({ shardId, firstSlot, slots }) => {
+    return { keyspace, shardId, atSlot: cutSlot(firstSlot, slots, wanted), reason };
+  });
 }
 
 /** The shards that must be split for ranges as equal as possible, the widest first. */
 function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
   if (wanted <= keyspace.ranges.length) return [];
   const shares = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {
-    return { shardId, slots: lastSlot - firstSlot + 1, pieces: 1 };
+    return { shardId, firstSlot, slots: lastSlot - firstSlot + 1, pieces: 1 };
   });
   for (let count = shares.length; count < wanted; count++) {
     shares.reduce((best, next) => (next.slots * best.pieces > best.slots * next.pieces ? next : best)).pieces += 1;

@@ -10,13 +10,14 @@ import {
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   openSplits,
-  type SlotBounds,
   slotsOf,
   supports,
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { passShard } from "../shard-rules.js";
+import { cutSlot } from "./cut.js";
 import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
+import { whyNoRoom } from "./room.js";
 
 /** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
 const PAUSE_SLACK_MS = 10_000;
@@ -25,8 +26,8 @@ const PAUSES_MAX = 4;
 export interface SplitWish {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
-  /** The number of shards that its slots should end up in. */
-  readonly pieces: number;
+  /** The first slot of the second child. Default: the middle. */
+  readonly atSlot?: number;
   readonly reason: string;
 }
 
@@ -58,7 +59,7 @@ export function keyspaceObstacle(ctx: PlanContext, { name, isCopy, ranges }: Key
 }
 
 export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obstacle {
-  const { keyspace, shardId, pieces, reason } = wish;
+  const { keyspace, shardId, reason } = wish;
   const { db, image, wallClockMs: atMs } = ctx.view;
   const shard = db.shards.get(shardId);
   const [, slots] = slotsOf(keyspace).find(([id]) => id === shardId) ?? [];
@@ -76,12 +77,15 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     const why = [status.doing, status.waiting].filter((text) => text !== "").join("; ");
     return rejected(`shard ${shardId} is not healthy: ${why || status.health}`);
   }
-  const full = facts?.members.find(({ hostId }) => ctx.isFull(hostId));
-  if (full !== undefined) return rejected(`the disk of host ${full.hostId} has no room for the new shards`);
   const sizeBytes = leader.load?.sizeBytes ?? 0;
+  for (const { hostId, role } of facts?.members ?? []) {
+    const load = role === "witness" ? undefined : image.report(hostId)?.load;
+    const lack = load && whyNoRoom(load, sizeBytes, storageOf(shard.spec.app));
+    if (lack !== undefined) return rejected(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
+  }
   const pauseMs = expectedPauseMs(sizeBytes, storageOf(shard.spec.app));
   const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
-  const atSlot = cutOf(slots, pieces);
+  const atSlot = wish.atSlot ?? cutSlot(slots.firstSlot, slots.lastSlot - slots.firstSlot + 1);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const afterSplitId = leader.split.splitId;
   const halves = `${slots.firstSlot}-${atSlot - 1} and ${atSlot}-${slots.lastSlot}`;
@@ -111,11 +115,6 @@ export function pauseObjection(shardId: ShardId, pauseMs: number): string {
 
 export function secondsText(ms: number): string {
   return `${Math.ceil(ms / 100) / 10} s`;
-}
-
-/** A range that becomes three shards is cut after a third, so that all three end up equal. */
-function cutOf({ firstSlot, lastSlot }: SlotBounds, pieces: number): number {
-  return firstSlot + Math.max(1, Math.floor(((lastSlot - firstSlot + 1) * Math.floor(pieces / 2)) / pieces));
 }
 
 function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): Obstacle | undefined {

@@ -8,11 +8,9 @@
  */
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { quorumSize } from "../../../shared/types/membership.js";
 import {
   isSplitOpen,
   type Operation,
-  type ReplicaPlace,
   retirementOf,
   type ShardRecord,
   type SplitChild,
@@ -25,12 +23,14 @@ import { fits } from "../placement/placement-rules.js";
 import { advance, commit, finish } from "../repair/host-requests.js";
 import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
-import type { ShardFacts } from "../shard-status.js";
+import type { MemberFacts, ShardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
 
-/** The parts of `pauseMaxMs` for the outbox to become empty, and for members that are slower than their quorum. */
+/** The parts of `pauseMaxMs` for the outbox to become empty, and for non-voting members that are late. */
 const SEAL_SHARE = 1 / 3;
-const STRAGGLER_SHARE = 1 / 10;
+const READERS_SHARE = 1 / 10;
+/** A split does not wait for a member that its leader has not heard for so long. */
+const SILENT_MS = 3_000;
 
 interface Running {
   readonly ctx: PlanContext;
@@ -107,6 +107,11 @@ function whyAbort(
   const unfit = facts?.members.find(({ lost }) => lost);
   if (unfit !== undefined)
     return `replica ${unfit.replicaId} on ${unfit.hostId} is ${unfit.condition}, and its repair comes first`;
+  const isSilent = ({ replicaId, hostId }: MemberFacts): boolean =>
+    facts?.leader?.info.progress.some((p) => p.replicaId === replicaId && p.silentMs >= SILENT_MS) === true &&
+    missingReplicas(ctx, split).some(({ place, votes }) => votes && place.hostId === hostId);
+  const silent = facts?.members.find(isSilent);
+  if (silent !== undefined) return `replica ${silent.replicaId} on ${silent.hostId} does not answer`;
   // A backup waits for the splits that it knows. It may have missed one that has frozen nothing yet.
   const isFrozen =
     operation.step > 0 || (["draining", "sealed"] as const).some((p) => hasReported(ctx, shardId, splitId, p));
@@ -124,27 +129,40 @@ function freeze({ ctx, shard, split, doing }: Running): Outcome {
   return asking(ctx, [request], doing, what);
 }
 
+/**
+ * The publication waits for every member that votes. One that is missing then would have to be replaced, and until then
+ * the child could not bear a failure that its parent bears.
+ */
 function createChildren(running: Running): Outcome {
   const { ctx, split, operation, doing } = running;
-  const missing = split.children.flatMap((child) =>
-    child.places.filter((place) => !runs(ctx, child, place)).map((place) => ({ child, place })),
-  );
-  const requests = [...new Set(missing.map(({ place }) => place.hostId))].flatMap((id) => createRequests(running, id));
-  const unready = split.children.find((child) => !hasQuorum(ctx, child));
-  const slow = missing.find(({ place }) => ctx.fresh(place.hostId));
-  // A member that is missing at the publication is repaired with a copy over the network.
-  const isReady =
-    unready === undefined &&
-    (slow === undefined || ctx.held(`stragglers.${split.splitId}`, split.pauseMaxMs * STRAGGLER_SHARE));
-  if (isReady) return publish(running);
-  const [first] = unready === undefined ? [slow] : missing;
+  const missing = missingReplicas(ctx, split);
+  const hostIds = new Set(missing.map(({ place }) => place.hostId));
+  const requests = [...hostIds].flatMap((hostId) => createRequests(running, hostId));
+  const needed = missing.find(({ votes }) => votes);
+  const leaderless = split.children.find(({ shardId }) => ctx.view.image.leaderOf(shardId, ctx.fresh) === undefined);
+  if (needed === undefined && leaderless === undefined) {
+    const readersMs = split.pauseMaxMs * READERS_SHARE;
+    if (missing.length === 0 || ctx.held(`readers.${split.splitId}`, readersMs)) return publish(running);
+  }
+  const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
   const what =
     first === undefined
-      ? `for shard ${unready?.shardId} to elect a leader`
-      : `for replica ${first.place.replicaId} of shard ${first.child.shardId} on ${first.place.hostId}`;
+      ? `for shard ${leaderless?.shardId} to elect a leader`
+      : `for replica ${first.place.replicaId} of shard ${first.shardId} on ${first.place.hostId}`;
   const note = STEP_TEXTS.createChildren;
   const next = operation.step === 0 ? advance(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
   return asking(ctx, [...requests, next], doing, what);
+}
+
+/** A replica counts from the report that shows it, even if its host falls silent afterwards. */
+function missingReplicas({ view: { image } }: PlanContext, { children }: SplitRecord) {
+  return children.flatMap(({ shardId, membership, places }) => {
+    const missing = places.filter(({ hostId, replicaId }) => {
+      const info = image.replicaOn(hostId, shardId, replicaId);
+      return info === undefined || info.fault !== "" || info.pending;
+    });
+    return missing.map((place) => ({ shardId, place, votes: !membership.nonVotings.has(place.replicaId) }));
+  });
 }
 
 /**
@@ -183,22 +201,9 @@ function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   return [own, others.sort((a, b) => ctx.leaders(a) - ctx.leaders(b))[0] ?? own];
 }
 
-function runs(ctx: PlanContext, { shardId }: SplitChild, { hostId, replicaId }: ReplicaPlace): boolean {
-  const info = ctx.fresh(hostId) ? ctx.view.image.replicaOn(hostId, shardId, replicaId) : undefined;
-  return info !== undefined && info.fault === "" && !info.pending;
-}
-
-/** Witnesses do not count, because the parent's objects are about to be dropped. */
-function hasQuorum(ctx: PlanContext, child: SplitChild): boolean {
-  const { shardId, membership, places } = child;
-  const voters = places.filter((place) => membership.voters.has(place.replicaId) && runs(ctx, child, place));
-  const isLed = ctx.view.image.leaderOf(shardId, ctx.fresh) !== undefined;
-  return isLed && voters.length >= Math.min(membership.voters.size, quorumSize(membership));
-}
-
 function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome {
   const command = { kind: "publishSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return acting(commit(shardId, command, "both new shards have a quorum"), doing);
+  return acting(commit(shardId, command, "both new shards have their members and a leader"), doing);
 }
 
 /** Each child is thawed in its own pass, by `repeatOrder`. */

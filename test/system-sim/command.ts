@@ -1,0 +1,30 @@
+/** What the command lines of the system simulator share. */
+import { type ClusterSimulator, clusterMain } from "../kit/seeds/cluster-command.js";
+import type { ClusterRun, ClusterSpec } from "../kit/seeds/cluster-shrink.js";
+import { FAULTS, type SystemOptions } from "./options.js";
+import { systemRun } from "./seeded-run.js";
+
+async function run({ seed, steps, faults }: ClusterSpec, given: Partial<SystemOptions>): Promise<ClusterRun> {
+  const chosen = faults === undefined ? {} : { faults: FAULTS.filter((fault) => faults.includes(fault)) };
+  const result = await systemRun(seed, { ...given, events: steps, ...chosen });
+  const { problem, options, acknowledged, changes, requests, virtualMs } = result;
+  const splits = options.keyspace === undefined ? "" : `, ${result.splits} splits, ${result.abortedSplits} aborted`;
+  const done = `${acknowledged} appends, ${changes} membership changes, ${requests} requests${splits}`;
+  return {
+    problems: problem === "" ? [] : [problem],
+    trace: result.trace,
+    summary: `${result.events} events, ${Math.round(virtualMs / 1000)} s, ${done}`,
+    faults: options.faults,
+    log: result.log,
+  };
+}
+
+/** Resolves to the exit code. `optionsOf` gives what is not drawn from the seed. */
+export function systemMain(
+  name: ClusterSimulator["name"],
+  about: string,
+  optionsOf: (seed: number) => Partial<SystemOptions> = () => ({}),
+) {
+  const steps = { unit: "events", normal: 10_000 };
+  return clusterMain({ name, about, faults: FAULTS, steps, run: (spec) => run(spec, optionsOf(spec.seed)) });
+}
