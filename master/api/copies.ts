@@ -8,9 +8,11 @@ import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import {
+  areFirstSlots,
   checkSupported,
   copyStateOf,
   isRestoring,
+  KEYSPACE_SHARDS_MAX,
   type MasterView,
   type ReplicaPlace,
   restoringKey,
@@ -26,7 +28,6 @@ import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 
-const SHARDS_MAX = 1_024;
 /** Leaves room for the suffixes of the shards' names. */
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
@@ -37,6 +38,8 @@ interface CopyRequest extends Audit, ShardDefaults {
   readonly app: string;
   readonly region: string;
   readonly shards: number;
+  /** In place of `shards`, for unequal ranges. */
+  readonly firstSlots: readonly number[];
   readonly isKeyspace: boolean;
   readonly finish: boolean;
   readonly dryRun: boolean;
@@ -53,7 +56,7 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
   checkSupported(view.db, "createCopy");
   checkName(name);
   checkSpec(spec);
-  if (r.shards < 1 || r.shards > SHARDS_MAX) throw invalid(`shards is ${r.shards}, expected 1 to ${SHARDS_MAX}`);
+  const { count, bounds } = rangesOf(view.db, r);
   if (source === "" || source.length > SOURCE_MAX) throw invalid(`source needs 1 to ${SOURCE_MAX} characters`);
   const reason = auditText(r);
   const atMs = env.wallClockMs();
@@ -61,10 +64,10 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
   checkOwn(known, r);
   const isLost = view.detector.mayPlan && known.some((shard) => hasLostItsHost(view, shard));
   const isNew = known.length === 0 || isLost;
-  const places = isNew ? await inSlices(env.timers, firstPlaces(view, spec, r.shards, env.random.int(2 ** 30))) : [];
+  const places = isNew ? await inSlices(env.timers, firstPlaces(view, spec, count, env.random.int(2 ** 30))) : [];
   if (r.dryRun) return { shards: [], finished: false };
   if (isLost) await master.store.commit(discardOf(known, r, atMs));
-  if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, atMs });
+  if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, ...bounds, atMs });
   const db = master.store.view();
   const shards = shardsNamed(db, r).map((shard) => shown(db, leading, shard));
   const finished = r.finish && shards.every(({ waiting }) => waiting === "");
@@ -74,6 +77,17 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
   }
   master.loop.poke();
   return { shards, finished };
+}
+
+function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyRequest) {
+  const count = firstSlots.length || shards;
+  if (count < 1 || count > KEYSPACE_SHARDS_MAX)
+    throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
+  if (firstSlots.length === 0) return { count, bounds: {} };
+  if (shards !== 0 || !isKeyspace || !areFirstSlots(firstSlots))
+    throw invalid("the first slots of a keyspace must rise from 0, and take the place of its number of shards");
+  checkSupported(db, "beginSplit");
+  return { count, bounds: { firstSlots } };
 }
 
 function checkName(name: string): void {

@@ -9,8 +9,8 @@ import { invalid } from "../../shared/codec/arguments.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { checkSupported } from "../db/index.js";
-import { readManifest } from "../loop/index.js";
+import { checkSupported, type MasterView, retirementOf } from "../db/index.js";
+import { checkNotSplitSince, readManifest } from "../loop/index.js";
 import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
 import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
@@ -56,12 +56,15 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
   const why = auditText(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
   const view = await askSilentMembers(context, shardIds.length > 0 ? shardIds : lost);
+  const manifest = isUploaded ? undefined : await readManifest(createRealFiles(), directory);
   const restored: Restored[] = [];
   const notNow: { readonly shardId: ShardId; readonly text: string }[] = [];
   for (const shardId of shardIds.length > 0 ? new Set(shardIds) : lost) {
     const from = isUploaded ? uploadedPath(shardId) : path.join(directory, `shard-${shardId}`);
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
+      // The caller checks what it uploads, because only it has the manifest.
+      if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
       const order = orderRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
       restored.push({ shardId, order, exported });
@@ -71,7 +74,7 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
     }
   }
   const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
-  const { consistent = [] } = isUploaded ? request : ((await readManifest(createRealFiles(), directory)) ?? {});
+  const { consistent = [] } = isUploaded ? request : (manifest ?? {});
   const messages = messageLines(
     view.db,
     restored.map(({ shardId }) => shardId),
@@ -94,6 +97,11 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
   }
   master.loop.poke();
   return { ...summary, shards };
+}
+
+function childrenIn(db: MasterView): Map<ShardId, ShardId[]> {
+  const published = [...db.splits.values()].filter(({ shardId }) => retirementOf(db, shardId) !== undefined);
+  return new Map(published.map(({ shardId, children }) => [shardId, children.map((child) => child.shardId)]));
 }
 
 function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {

@@ -14,6 +14,7 @@ export {
   writeManifestText,
   writeStarted,
 } from "./backup/backup-runs.js";
+export { checkNotSplitSince } from "./backup/backup-splits.js";
 export { type DownloadPart, downloadTarget } from "./backup/backup-targets.js";
 export { linkedKeyspaces } from "./backup/linked-keyspaces.js";
 export { checkExport } from "./backup/restore-test.js";

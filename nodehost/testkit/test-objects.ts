@@ -11,6 +11,7 @@ import { type DataRoute, finders, follower } from "../../shared/client/objects/d
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
 import type { ObjectClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
+import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
 import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
@@ -117,7 +118,8 @@ export class TestObjects extends Administration implements ObjectClient {
       links: () => ({ registry: { addressesOf: () => ["test"] }, shards, timeoutMs: LATEST_MS }),
       shardIds: async () => [SHARD],
       shardOf: async () => SHARD,
-      command: callObject,
+      successors: NO_SUCCESSORS,
+      withId: (_, use) => use(callObject),
       call: callObject,
     });
     // An iterator has `map` too, and works.

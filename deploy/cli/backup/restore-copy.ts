@@ -6,10 +6,12 @@
  * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
  */
 import { createHash } from "node:crypto";
-import type { MasterView, ShardSpec } from "../../../master/db/index.js";
+import { type MasterView, retirementOf, type ShardSpec } from "../../../master/db/index.js";
 import { copiedPayload, indexOfPayload } from "../../../nodehost/backups.js";
 import type { CopyOrder, CopyShard } from "../../../shared/client/masters/master-backups.js";
+import { firstSlotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
+import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appWith, storageOf } from "../../../shared/types/storage.js";
 import { audit, confirmedCode, type OrderFlags, tell } from "../admin/orders.js";
@@ -38,6 +40,8 @@ export interface Original {
   readonly what: string;
   readonly spec: ShardSpec;
   readonly shardIds: readonly ShardId[];
+  /** Absent if the ranges are equal. */
+  readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
 
@@ -57,6 +61,7 @@ export async function restoreAs(call: Call, name: string, flags: CopyFlags): Pro
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
   const copy = await prepareCopy(backup, originalOf(backup, masters, flags), name, flags);
+  await checkRanges(call, copy);
   const plan = [planLine(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
     await admin.backups.restoreCopy(copy.order, { dryRun: true, ...audit(flags) });
@@ -75,6 +80,11 @@ export async function restoreAs(call: Call, name: string, flags: CopyFlags): Pro
 function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: CopyFlags): Original {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
+    const children = record && retirementOf(masters, record.shardId)?.children.map(({ shardId }) => shardId);
+    if (children !== undefined) {
+      const what = `shard ${shard} was split before the backup, and has no objects: name ${children.join(" or ")}`;
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+    }
     if (record !== undefined && !record.tombstone) return shardOriginal(record);
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `backup ${backup.directory} has no shard ${JSON.stringify(shard)}`);
   }
@@ -83,8 +93,10 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
 }
 
 export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): Original {
-  const { spec, shardIds } = keyspaceIn(backup, masters, name);
-  return { what: `keyspace ${name}`, spec, shardIds, isKeyspace: true };
+  const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
+  const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
+  const areEqual = firstSlots.every((slot, at) => slot === firstSlotOf(at, ranges.length));
+  return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
 }
 
 export function shardOriginal({ shardId, spec }: { readonly shardId: ShardId; readonly spec: ShardSpec }): Original {
@@ -116,9 +128,17 @@ export async function prepareCopy(
     placement: given.place ?? spec.placement,
     region: spec.region,
     shards: shardIds.length,
+    ...(original.firstSlots && { firstSlots: original.firstSlots }),
     isKeyspace: original.isKeyspace || holdsObjects,
   };
   return { backup, original, order, holdsObjects, exportedAtMs };
+}
+
+/** Throws DL_ERR_VERSION if the masters cannot keep the ranges of the original. */
+export async function checkRanges({ admin }: Call, { original }: Copy): Promise<void> {
+  if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
+  const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.beginSplit)} or later`;
+  throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
 }
 
 /** A copy of objects keeps its storage, also with another app. With --everything, other shards have none to change. */

@@ -4,7 +4,8 @@
  * keyspace and shard under its own name.
  */
 
-import { isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
+import { isRestoring, type MasterView, retirementOf, slotsByShard } from "../../../master/db/index.js";
+import { checkNotSplitSince } from "../../../master/loop/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { ageText } from "../../../shared/codec/duration.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
@@ -20,6 +21,7 @@ import { membersOfFlags } from "../common/words.js";
 import {
   type Copy,
   type CopyFlags,
+  checkRanges,
   fill,
   keyspaceOriginal,
   momentLines,
@@ -27,7 +29,7 @@ import {
   prepareCopy,
   shardOriginal,
 } from "./restore-copy.js";
-import { restoreLost } from "./restore-lost.js";
+import { childrenNow, restoreLost, verifyLost } from "./restore-lost.js";
 import { damaged, StoredBackup } from "./stored.js";
 
 /** Orders for one shard after which its restore counts as failed. */
@@ -97,6 +99,10 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
       "these masters know the shards, so app, storage and members stay as they are",
     );
   }
+  const children = await childrenNow(call);
+  for (const { shardId, state } of await admin.shards({ unhealthy: true })) {
+    if (state === "unavailable" && flags.force !== true) checkNotSplitSince(shardId, children, backup.manifest);
+  }
   if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const plan = [
@@ -153,11 +159,12 @@ async function settleShards(
     throw new OpError("DL_ERR_REJECTED", `the restore of shard ${shardId} keeps failing: see drumline op list --all`);
   }
   // A shard that the backup lacks would be waited for without end.
+  const children = await childrenNow(call);
   const problems = await Promise.all(
     left.map(
       ({ shardId, state }) =>
         state === "unavailable" &&
-        backup.verify(shardId).then(
+        verifyLost(backup, children, shardId).then(
           () => false,
           (e) => e,
         ),
@@ -180,7 +187,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     // Another name tells whether the copy fits on the hosts, if an empty keyspace still has its own.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
-    const look = () => admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) });
+    const look = () =>
+      checkRanges(call, copy).then(() => admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) }));
     await until(waiting, retryOn, `hosts for ${copy.order.name}, or another --voters`, look);
   }
   const plan = copies.flatMap((copy) => [
@@ -201,6 +209,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
     if (wasOrdinary) await admin.backups.promote(name, name, audit(flags));
+    if (wasOrdinary && masters.keyspaces.get(name)?.growth?.wanted === "auto")
+      await admin.changeKeyspace(name, { shards: "auto", ...audit(flags) });
     if (output.json) output.object({ event: "restored", name, shardIds });
     else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
   }
@@ -216,6 +226,7 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]>
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
+    if (retirementOf(masters, shard.shardId) !== undefined) continue;
     copies.push(await prepareCopy(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
   }
   return copies;

@@ -1,9 +1,10 @@
 /** Brings back, under their own ids, shards whose data is lost everywhere. The masters complete what this orders. */
+import { checkNotSplitSince } from "../../../master/loop/index.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 import { Waiting } from "../common/waiting.js";
 import { upload } from "./restore-upload.js";
-import type { StoredBackup } from "./stored.js";
+import type { StoredBackup, VerifiedExport } from "./stored.js";
 
 interface LostOrder {
   /** Empty: all that are lost. */
@@ -12,15 +13,29 @@ interface LostOrder {
   readonly dryRun: boolean;
 }
 
+type Children = ReadonlyMap<ShardId, readonly ShardId[]>;
+
+/** The children of each retired shard. */
+export async function childrenNow({ admin }: Call): Promise<Children> {
+  return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
+}
+
+/** Rejects unless the shard can return to its export. */
+export async function verifyLost(backup: StoredBackup, children: Children, shardId: ShardId): Promise<VerifiedExport> {
+  checkNotSplitSince(shardId, children, backup.manifest);
+  return await backup.verify(shardId);
+}
+
 /** Verifies the exports of all these shards, and then sends each to the host on which it begins again. */
 export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: LostOrder) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
+  const children = await childrenNow(call);
   const uploads = [];
   const unusable = new Map<ShardId, unknown>();
   for (const shardId of shardIds.length > 0 ? shardIds : unavailable.map((shard) => shard.shardId)) {
     try {
-      const { description, highest } = await backup.verify(shardId);
+      const { description, highest } = await verifyLost(backup, children, shardId);
       uploads.push({ shardId, hostId: "", index: description.index, exportedAtMs: description.exportedAtMs, highest });
     } catch (error) {
       if (shardIds.length > 0) throw error;

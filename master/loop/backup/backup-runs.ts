@@ -30,6 +30,8 @@ export interface Manifest {
   /** Keyspaces whose exports fit together: each message between their objects is in them once. */
   readonly consistent: readonly string[];
   readonly warnings: readonly string[];
+  /** Shards that had been split. Absent if there are none. */
+  readonly retired?: readonly ShardId[];
 }
 
 /** What a manifest of any version says about its run. */
@@ -43,6 +45,7 @@ export interface RunSummary {
   readonly failed: boolean;
   readonly shardIds: readonly ShardId[];
   readonly consistent: readonly string[];
+  readonly retired: readonly ShardId[];
 }
 
 export const MANIFEST = "backup.json";
@@ -122,7 +125,7 @@ export function parseManifest(text: string): RunSummary | undefined {
     return undefined;
   }
   const fields: Record<string, unknown> = Object(parsed);
-  const { id, deploymentId, failed, mastersOnly } = fields;
+  const { id, deploymentId, failed, mastersOnly, retired } = fields;
   if (!Array.isArray(fields["entries"])) return undefined;
   const entries = fields["entries"].flatMap(entryOf);
   const shardIds = entries.map(({ shardId }) => shardId);
@@ -138,6 +141,7 @@ export function parseManifest(text: string): RunSummary | undefined {
     shardIds,
     consistent: texts(fields["consistent"]),
     warnings: texts(fields["warnings"]),
+    retired: Array.isArray(retired) ? retired.filter(isSafeUint) : [],
   };
 }
 

@@ -7,7 +7,8 @@
  *                                     /started.json          until the end: how many shards it should have
  *                                     /backup.json           written last: contents and failures
  *
- * Invariant: the exports of a keyspace that counts as consistent all come from one cut.
+ * Invariants: the exports of a keyspace that counts as consistent all come from one cut. A backup that has not failed
+ * overlaps no split (backup-splits.ts).
  */
 import type { ClientAccess } from "../../../shared/client/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
@@ -15,11 +16,12 @@ import { errorText, isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { FEATURES, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { type Index, MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
-import { isRestoring } from "../../db/index.js";
+import { isRestoring, type MasterView, retirementOf } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { Store } from "../members/store.js";
 import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
+import { splitsBetween, spoiledBy, untilUnsplit } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
 import { type Cut, cutKeyspace } from "./keyspace-cut.js";
 import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
@@ -74,40 +76,65 @@ interface Run extends BackupContext, BackupJob {
 
 /** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
 const ATTEMPTS = 3;
-/** How long an attempt waits for a replica that is saving another snapshot, and how often it asks. */
+/** How long an attempt waits for a replica that is saving another snapshot or for a split, and how often it asks. */
 const BUSY_MS = 60_000;
 const BUSY_POLL_MS = 250;
 
 /** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
-  const { db } = context.view();
-  const shards = mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
-  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
-  progress.total = 1 + single.size;
   const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
   const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
   const { consistent, warnings } = run;
+  const { db, entry } = await exportMasters(run);
+  job.onMastersSaved();
+  const shards = shardsOf(db, mastersOnly);
+  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
+  progress.total = 1 + single.size;
   if (single.size < shards.length)
     warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
-  await target.begin({ shards: progress.total, mastersOnly });
-  const entries = [await exportShard(run, MASTER_SHARD, () => mastersSource(run))];
-  job.onMastersSaved();
+  // A retired shard is saved like any other. It has no objects, and clients that lag still call it.
+  const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
+  const exported = [entry];
   try {
     for (const keyspace of linkedKeyspaces(db)) {
       if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
       for (const shardId of keyspace.shardIds) single.delete(shardId);
-      entries.push(...(await exportKeyspace(run, keyspace)));
+      exported.push(...(await exportKeyspace(run, keyspace)));
     }
-    entries.push(...(await exportShards(run, [...single])));
+    exported.push(...(await exportShards(run, [...single])));
   } finally {
     hosts.close();
   }
-  entries.sort((a, b) => a.shardId - b.shardId);
-  const failed = entries.filter((entry) => entry.error !== "").length;
-  const { deploymentId } = db;
-  const pruned = await target.finish({ id, deploymentId, mastersOnly, failed, consistent, warnings, entries });
+  const splits = splitsBetween(db, context.store.view());
+  const entries = exported.map((one) => spoiledBy(splits, one)).sort((a, b) => a.shardId - b.shardId);
+  const failed = entries.filter(({ error }) => error !== "").length;
+  const pruned = await target.finish({
+    ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
+    consistent: consistent.filter((name) => !splits.some(({ keyspace }) => keyspace === name)),
+    ...(retired.length > 0 && { retired }),
+  });
   return { directory: target.directory, entries, failed, pruned, warnings };
+}
+
+function shardsOf(db: MasterView, mastersOnly: boolean) {
+  return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
+}
+
+/** Begins the target. `db` has the splits and ranges that the export of shard 0 has, unless a split stays open. */
+async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
+  const { env, store, target, progress, mastersOnly } = run;
+  const untilMs = env.now() + BUSY_MS;
+  for (let attempt = 1; ; attempt++) {
+    await untilUnsplit(run, () => store.view(), untilMs);
+    const db = store.view();
+    progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isRestoring(shard)).length;
+    if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
+    const entry = await exportShard(run, MASTER_SHARD, () => mastersSource(run));
+    // A split that was proposed just before the backup began may have been applied since.
+    const isSettled = splitsBetween(db, store.view()).length === 0;
+    if (isSettled || attempt === ATTEMPTS || env.now() >= untilMs) return { db, entry };
+  }
 }
 
 function mastersSource({ store: { host } }: Run): Source {

@@ -105,7 +105,8 @@ export async function stageRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
-  const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
+  // The sweep measures their age with the same clock, even while the host has not compared it with the masters'.
+  const timeMs = shardTime(replica);
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;
 }

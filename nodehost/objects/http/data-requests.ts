@@ -2,6 +2,7 @@
 
 import { type DataRoute, finders, follower } from "../../../shared/client/objects/data-calls.js";
 import { roundsWithin } from "../../../shared/client/objects/find-wait.js";
+import type { Successors } from "../../../shared/client/objects/successors.js";
 import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -36,10 +37,16 @@ function optionsIn({ args }: ObjectCall): unknown {
   return options;
 }
 
+interface FoundShards {
+  readonly shardIds: readonly ShardId[];
+  readonly successors: Successors;
+  readonly timeoutMs: number;
+}
+
 /** Resolves to the list of hits. */
 export async function findJson(
   route: DataRoute,
-  { shardIds, timeoutMs }: { readonly shardIds: readonly ShardId[]; readonly timeoutMs: number },
+  { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,
   onSlip: OnSlip,
 ): Promise<string> {
@@ -48,7 +55,7 @@ export async function findJson(
   const hits: string[] = [];
   let chars = 0;
   const target = { type: call.type, index: call.name, rounds: roundsWithin(timeoutMs) };
-  for await (const hit of findIn(finders(route, shardIds), target, options, onSlip)) {
+  for await (const hit of findIn(finders(route, shardIds, successors), target, options, onSlip)) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {
@@ -63,6 +70,8 @@ export interface Reader {
   /** The header Last-Event-ID, with which an EventSource connects again. It takes the place of `after` and `last`. */
   readonly lastId: string | undefined;
   readonly onTail: () => void;
+  /** The shard of the object, which changes with a split. */
+  readonly shardId: () => ShardId;
   /** True once `onTail` has been called. */
   readonly isAccepted: () => boolean;
   readonly signal: AbortSignal;
@@ -75,7 +84,7 @@ export async function* followEvents(route: DataRoute, call: ObjectCall, reader: 
   if (lastId === REMOVED && asked.untilRemoved === true) return;
   const position: Start = { ...(lastId ? positionAt(lastId) : asked), untilRemoved: asked.untilRemoved, signal };
   const followed = { type: call.type, key: call.key, collection: call.name };
-  const transport = follower(route, async () => call.shardId);
+  const transport = follower(route, async () => reader.shardId());
   if (position.last !== undefined) {
     // A reader that lost its connection before the first row would otherwise begin at a later end, and miss rows.
     await pageAt(transport, followed, position, signal);

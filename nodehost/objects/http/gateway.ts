@@ -225,7 +225,8 @@ class Gateway {
     }
     if (watch === undefined) {
       const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
-      const json = await findJson(route, { shardIds, timeoutMs: this.#timeoutMs }, call, (slip) =>
+      const successors = slots.successorsWithin(this.#timeoutMs);
+      const json = await findJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (slip) =>
         addWarning(response, slip),
       );
       this.#send(exchange, { status: 200, json });
@@ -237,10 +238,17 @@ class Gateway {
       response.end();
       watch.abort();
     };
+    const shardId = () => (slots.isRetired(call.shardId) ? slots.locate(call.shardId, call.key) : call.shardId);
     const lastId = request.headersDistinct["last-event-id"]?.[0];
     await this.#stream(
       { request, response, watch },
-      followEvents(route, call, { lastId, onTail, isAccepted: () => response.headersSent, signal: watch.signal }),
+      followEvents(route, call, {
+        lastId,
+        onTail,
+        shardId,
+        isAccepted: () => response.headersSent,
+        signal: watch.signal,
+      }),
     );
   }
 

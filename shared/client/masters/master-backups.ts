@@ -44,6 +44,8 @@ export interface CopyOrder {
   readonly placement: readonly string[];
   readonly region: string;
   readonly shards: number;
+  /** The first slot of each shard, unless the ranges are equal. */
+  readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
 
@@ -163,7 +165,16 @@ export class BackupCalls {
     order: CopyOrder,
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly CopyShard[]; readonly finished: boolean }> {
-    const request = { ...order, placement: [...order.placement], finish: options.finish === true, ...orderOf(options) };
+    const { firstSlots = [] } = order;
+    // Masters before 0.4 would ignore the slots and make equal ranges, but they refuse a copy of 0 shards.
+    const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : order.shards };
+    const request = {
+      ...order,
+      ...ranges,
+      placement: [...order.placement],
+      finish: options.finish === true,
+      ...orderOf(options),
+    };
     const { shards, finished } = await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request);
     const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
     return { shards: shards.map((shard) => pick(shard, ...fields)), finished };

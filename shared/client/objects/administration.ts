@@ -8,17 +8,16 @@ import {
   type ObjectInspection,
   type ObjectRecord,
   operateWith,
-  operationCall,
-  type RepairedPage,
   type TaskRepair,
   type TaskSelection,
 } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
-import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
+import { acrossSplits, type KeyedShards, type SendWithId, writePage } from "./import-route.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
+import { pagesOfEach } from "./successors.js";
 import {
-  exportShard,
+  exportShards,
   type ImportCounts,
   type ImportOptions,
   type ImportTarget,
@@ -27,12 +26,11 @@ import {
 } from "./transfer.js";
 
 /** How the shards of one keyspace are reached. */
-export interface AdministrationParts {
+export interface AdministrationParts extends KeyedShards {
   links(): Links;
   shardIds(): Promise<readonly ShardId[]>;
-  shardOf(key: string): Promise<ShardId>;
-  /** Sends an operation with a call id. */
-  command(call: ObjectCall): Promise<ObjectAnswer>;
+  /** Makes a call id for this shard, with which `use` sends operations. */
+  withId<T>(shardId: ShardId, use: (send: SendWithId) => Promise<T>): Promise<T>;
   /** Sends an operation, and asks no other replica if the host is too old for it. */
   call(call: ObjectCall): Promise<ObjectAnswer>;
 }
@@ -59,12 +57,13 @@ export class Administration {
     const { type, key, name } = selection;
     if (key !== undefined) checkKey(key);
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
-    return await findFailures(this.#parts.links(), this.#operate, shardIds, { type, key, name });
+    const links = { ...this.#parts.links(), successors: this.#parts.successors };
+    return await findFailures(links, this.#operate, shardIds, { type, key, name });
   }
 
   /** Yields all objects, or those of one type. */
   async *export(type?: string): AsyncGenerator<ObjectRecord> {
-    for (const shardId of await this.#parts.shardIds()) yield* exportShard(this.#operate, shardId, type);
+    yield* exportShards(this.#operate, await this.#parts.shardIds(), type, this.#parts.successors);
   }
 
   import(
@@ -74,19 +73,20 @@ export class Administration {
     this.#check.names(options, { replace: true, dryRun: true, placeOf: true, onWarning: true });
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
-    const write: ImportTarget["write"] = async (shardId, records) => {
-      const call = operationCall(shardId, "import", { records, replace });
-      // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
-      const { value } = await this.#parts.command(call);
-      return Number(decodeValue(value));
-    };
+    const parts = this.#parts;
+    // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+    const write: ImportTarget["write"] = (shardId, records) =>
+      parts.withId(shardId, (send) => writePage(parts, send, shardId, { records, replace }));
     return importRecords(
       objects,
       {
         shardOf: (key) => this.#parts.shardOf(key),
         write,
-        operate: this.#operate,
-        operateOnce: operateWith((call) => this.#parts.call(call)),
+        operate: acrossSplits(parts, this.#operate),
+        operateOnce: acrossSplits(
+          parts,
+          operateWith((call) => parts.call(call)),
+        ),
       },
       options ?? {},
     );
@@ -124,14 +124,11 @@ export class Administration {
 
   /** @internal */
   async *storedKeys(type: string, prefix = ""): AsyncGenerator<string> {
-    for (const shardId of await this.#parts.shardIds()) {
-      let after: string | undefined;
-      do {
-        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after, prefix });
-        yield* keys;
-        after = keys.at(-1);
-      } while (after !== undefined);
-    }
+    const read = async (shardId: ShardId, after: string | undefined) => {
+      const page = await this.#operate(shardId, "keys", { type, after, prefix });
+      return { page, next: page.at(-1) };
+    };
+    for await (const keys of pagesOfEach(this.#parts.successors, await this.#parts.shardIds(), read)) yield* keys;
   }
 
   async #amend(
@@ -145,14 +142,14 @@ export class Administration {
     const [field] = Object.keys({ ...otherFields, ...otherOptions });
     if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
-    for (const shardId of key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)]) {
-      let from: TaskRepair["from"];
-      do {
-        const page: RepairedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
-        counts.tasks += page.tasks;
-        counts.objects += page.objects;
-        from = page.next;
-      } while (from !== undefined);
+    const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
+    const amend = async (shardId: ShardId, from: TaskRepair["from"]) => {
+      const page = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
+      return { page, next: page.next };
+    };
+    for await (const page of pagesOfEach(this.#parts.successors, shardIds, amend)) {
+      counts.tasks += page.tasks;
+      counts.objects += page.objects;
     }
     return counts;
   }

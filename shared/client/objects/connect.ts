@@ -40,6 +40,7 @@ import type { ObjectClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
 import { explain, followerAs, Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
+import { askEach, pagesOfEach, type Successors } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -97,6 +98,7 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
 export class KeyspaceClient extends Administration implements ObjectClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
+  readonly #successors: Successors;
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
@@ -111,11 +113,16 @@ export class KeyspaceClient extends Administration implements ObjectClient {
 
   /** @internal */
   constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number, isNamed = false) {
+    const successors = slots.successorsWithin(timeoutMs);
     super({
+      successors,
       links: () => this.#links,
       shardIds: () => this.#shardIds(),
       shardOf: (key) => this.#shardOf(key),
-      command: (call) => this.#route.command(this.#ids, call.shardId, call),
+      withId: (shardId, use) =>
+        this.#ids.send(shardId, timeoutMs, (id, leftMs) =>
+          use((call) => this.#route.send(call.shardId, call, id, { timeoutMs: leftMs })),
+        ),
       call: (call) => this.#route.call(call),
     });
     this.#identity = isNamed ? undefined : { caller: undefined };
@@ -123,6 +130,8 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     this.#slots = slots;
     this.#shards = new ShardClient(registry);
     this.#shards.locate = slots.locate;
+    this.#shards.isRetired = slots.isRetired;
+    this.#successors = successors;
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);
     this.#ids = new CallIds(() => registry.time());
@@ -158,8 +167,16 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     this.#check.names(options, CALL_OPTIONS);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
-    const shardId = await this.#shardOf(key);
-    return await isListed(key, (range) => this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit));
+    for (;;) {
+      const shardId = await this.#shardOf(key);
+      try {
+        return await isListed(key, (range) =>
+          this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit),
+        );
+      } catch (error) {
+        await this.#successors(shardId, error);
+      }
+    }
   }
 
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
@@ -186,15 +203,13 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
-    for (const shardId of await this.#slots.shards(AbortSignal.timeout(timeoutMs))) {
-      for (let after: string | undefined; ; ) {
-        const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
-        const keys = await this.#shards.listObjects(listing, limit);
-        yield* keys;
-        if (keys.length < PAGE_KEYS) break;
-        after = keys.at(-1);
-      }
-    }
+    const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs));
+    const read = async (shardId: ShardId, after: string | undefined) => {
+      const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
+      const page = await this.#shards.listObjects(listing, limit);
+      return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
+    };
+    for await (const keys of pagesOfEach(this.#successors, shardIds, read)) yield* keys;
   }
 
   find<
@@ -212,7 +227,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   }
 
   async *#find(type: ObjectDefinition | string, index: string, options: unknown, onSlip: OnSlip) {
-    const shards = finders(this.#route, await this.#shardIds());
+    const shards = finders(this.#route, await this.#shardIds(), this.#successors);
     const rounds = roundsWithin(this.#timeoutMs);
     yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options, onSlip);
   }
@@ -244,17 +259,15 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   }
 
   async status(): Promise<ObjectShardStatus[]> {
-    return await Promise.all(
-      (await this.#shardIds()).map(async (shardId) => {
-        const status = await this.#operate(shardId, "status", undefined);
-        // Filter out removed replicas: a shard keeps their versions unless they stop the leader from running commands.
-        const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
-        return {
-          ...status,
-          versions: Object.fromEntries(Object.entries(status.versions).filter(([id]) => members.includes(id))),
-        };
-      }),
-    );
+    return await askEach(this.#successors, await this.#shardIds(), async (shardId) => {
+      const status = await this.#operate(shardId, "status", undefined);
+      // Filter out removed replicas: a shard keeps their versions unless they stop the leader from running commands.
+      const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
+      return {
+        ...status,
+        versions: Object.fromEntries(Object.entries(status.versions).filter(([id]) => members.includes(id))),
+      };
+    });
   }
 
   close(): void {

@@ -1,5 +1,5 @@
 /** The calls of shards behind `find` and `follow`, for the client, the HTTP gateway and the test kit. */
-import type { FindRequest, FoundPage } from "../../objects/find.js";
+import { type FindRequest, type FoundPage, joinedPage } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -7,6 +7,7 @@ import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
+import { askEach, NO_SUCCESSORS } from "./successors.js";
 
 /** Reaches the shards of one keyspace. */
 export interface DataRoute {
@@ -16,13 +17,23 @@ export interface DataRoute {
   watch(shardId: ShardId, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/** The finder of a shard that is split goes on with its successors. */
 export function finders(
   route: DataRoute,
   shardIds: readonly ShardId[],
+  successors = NO_SUCCESSORS,
 ): ((request: FindRequest) => Promise<FoundPage>)[] {
-  return shardIds.map((shardId) => async (request) => {
-    const { value } = await route.call({ ...operationCall(shardId, "find", request), caller: route.caller });
-    return decodeValue(value) as FoundPage;
+  return shardIds.map((first) => {
+    let asked = [first];
+    return async (request) => {
+      const answers = await askEach(successors, asked, async (shardId) => {
+        const { value } = await route.call({ ...operationCall(shardId, "find", request), caller: route.caller });
+        return { shardId, page: decodeValue(value) as FoundPage };
+      });
+      asked = answers.map(({ shardId }) => shardId);
+      const pages = answers.map(({ page }) => page);
+      return (pages.length === 1 ? pages[0] : undefined) ?? joinedPage(request, pages);
+    };
   });
 }
 

@@ -13,6 +13,7 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
+import { askEach, NO_SUCCESSORS, type Successors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 import type { Operate } from "./transfer.js";
 
@@ -69,14 +70,16 @@ export async function inspectObject(
 
 /** A shard or host that does not answer is named in the report. Rejects only if no shard answers. */
 export async function findFailures(
-  links: Links,
+  links: Links & { readonly successors?: Successors },
   operate: Operate,
   shardIds: readonly ShardId[],
   selection: TaskSelection,
 ): Promise<FailureReport> {
   const addresses = [...new Set(shardIds.flatMap((shardId) => links.registry.addressesOf(shardId)))];
+  const pagesOf = (shardId: ShardId) =>
+    askEach(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => failingOf(operate, asked, selection));
   const [pages, lists] = await Promise.all([
-    Promise.allSettled(shardIds.map((shardId) => failingOf(operate, shardId, selection))),
+    Promise.allSettled(shardIds.map(pagesOf)),
     Promise.allSettled(addresses.map((address) => recentOf(links, address, shardIds))),
   ]);
   const [first] = pages;
@@ -84,7 +87,8 @@ export async function findFailures(
   const recent = valuesOf(lists)
     .flat()
     .filter((failure) => isSelected(failure, selection));
-  const failing = valuesOf(pages).flatMap((page) => page.failing);
+  const answered = valuesOf(pages).flat();
+  const failing = answered.flatMap((page) => page.failing);
   // Below feature level 3 a task has no details, but the host that ran it may remember them.
   const completed = failing.map((task) => {
     const isSame = ({ kind, key, error }: EncodedFailure): boolean =>
@@ -93,12 +97,12 @@ export async function findFailures(
   });
   // Below feature level 4, only the host that has given an effect up remembers it.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
-  const givenUp = [...valuesOf(pages).flatMap((page) => page.givenUp ?? []), ...remembered];
-  const givenUpCount = valuesOf(pages).reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
+  const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
+  const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
   const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
   return {
     failing: completed.map(decoded).sort(byTime),
-    failingCount: valuesOf(pages).reduce((sum, { count }) => sum + count, 0),
+    failingCount: answered.reduce((sum, { count }) => sum + count, 0),
     ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
     calls: recent
       .filter((failure) => failure.kind === "call" || (failure.kind === "effect" && !("givenUp" in failure)))

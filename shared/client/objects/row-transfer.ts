@@ -257,12 +257,14 @@ export class RowImport {
   }
 
   async #stage(gathered: Gathered): Promise<void> {
-    const { shardId, type, name: collection } = gathered;
+    const { shardId, type, key, name: collection } = gathered;
     for (const rows of pagesOf(this.#take(gathered))) {
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
       // The record of the object decides whether a collection that the definition lacks is taken.
-      await this.#operate(shardId, "stage", { type, collection, id, part, rows, isRetired: true });
+      // Hosts ignore the key. After a split it leads to the shard that needs the rows (import-route.ts).
+      const staged = { type, key, collection, id, part, rows, isRetired: true as const };
+      await this.#operate(shardId, "stage", staged);
       gathered.staged.parts += 1;
     }
   }

@@ -1,14 +1,15 @@
 /**
  * The shards of one keyspace by slot, as the registry of a host knows them. It follows the registry until `close`.
  *
- * Invariant: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
- * can be followed.
+ * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
+ * can be followed. A list of shards has each slot once, although the children of a split may arrive one by one.
  */
 import { SLOTS, slotOf } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
-import type { RegistryShard } from "../../types/control.js";
+import type { RegistryShard, ShardSlots } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
+import { type Successors, wasSplit } from "./successors.js";
 
 /** Shards by slot; 0 = unknown. */
 type Slots = Float64Array;
@@ -22,6 +23,9 @@ export class SlotMap {
   readonly #byShard = new Map<ShardId, Slots>();
   /** The keyspace of each shard that has one at present. */
   readonly #owners = new Map<ShardId, string>();
+  /** The slots that each shard has, or had last. */
+  readonly #ranges = new Map<ShardId, ShardSlots>();
+  readonly #retired = new Set<ShardId>();
   /** Copies from a backup, which never count as the only keyspace. */
   readonly #copies = new Set<string>();
   #creating: readonly string[] = [];
@@ -29,6 +33,7 @@ export class SlotMap {
   #isComplete = false;
   #onChange: (() => void)[] = [];
   #isClosed = false;
+  #version = 0;
 
   /** `wanted`: name of the keyspace; undefined = the only one of the deployment, or the last that was. */
   constructor(registry: Registry, wanted: string | undefined) {
@@ -43,6 +48,11 @@ export class SlotMap {
   /** False while keyspaces may be missing, because no host has had the whole registry from the masters. */
   get isComplete(): boolean {
     return this.#isComplete;
+  }
+
+  /** Rises whenever a slot of any keyspace gets another shard. */
+  get version(): number {
+    return this.#version;
   }
 
   /** The shard of a slot; undefined if the registry does not know it yet. */
@@ -61,6 +71,22 @@ export class SlotMap {
   /** The shard that has a key now, under the name of the keyspace that `shardId` has or had. */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
+  /** True if the shard was split, so that `locate` names one that goes on with its history. */
+  readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
+
+  /** Each answer waits up to `timeoutMs` for the registry to learn of the split. */
+  successorsWithin(timeoutMs: number): Successors {
+    return async (shardId, error) => {
+      if (!wasSplit(error)) throw error;
+      const signal = AbortSignal.timeout(timeoutMs);
+      for (;;) {
+        const shardIds = this.#listed(this.#byShard.get(shardId), this.#ranges.get(shardId));
+        if (shardIds !== undefined && !shardIds.includes(shardId)) return shardIds;
+        await this.#changed(signal).catch((closed: unknown) => Promise.reject(signal.aborted ? error : closed));
+      }
+    };
+  }
+
   /** Resolves to the shard of a slot in any keyspace. It waits only for a keyspace in creation, up to `timeoutMs`. */
   async within(keyspace: string, slot: number, timeoutMs = 0): Promise<ShardId> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
@@ -76,7 +102,7 @@ export class SlotMap {
     await this.#created(keyspace, timeoutMs);
     const slots = this.#slots(keyspace);
     if (slots === undefined || slots.includes(0)) throw this.#problem(keyspace);
-    return [...new Set(slots)];
+    return this.#listed(slots) ?? (await this.shards(AbortSignal.timeout(timeoutMs), keyspace));
   }
 
   /** Resolves to the shard of a slot as soon as the registry knows it. */
@@ -89,12 +115,25 @@ export class SlotMap {
   }
 
   /** Resolves to all shards, in the order of their slots, as soon as the registry knows them. */
-  async shards(signal: AbortSignal): Promise<readonly ShardId[]> {
+  async shards(signal: AbortSignal, keyspace?: string): Promise<readonly ShardId[]> {
     for (;;) {
-      const slots = this.#slots();
-      if (slots !== undefined && !slots.includes(0)) return [...new Set(slots)];
-      await this.#changed(signal);
+      const shardIds = this.#listed(this.#slots(keyspace));
+      if (shardIds !== undefined) return shardIds;
+      await this.#changed(signal, keyspace);
     }
+  }
+
+  /** The shards that share exactly these slots. Undefined while one is missing, or has lost a part of its range. */
+  #listed(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
+    const shardIds: ShardId[] = [];
+    for (let slot = firstSlot; slot <= lastSlot; ) {
+      const shardId = slots?.[slot] ?? 0;
+      const range = this.#ranges.get(shardId);
+      if (range?.firstSlot !== slot || range.lastSlot > lastSlot) return undefined;
+      for (; slot <= range.lastSlot; slot++) if (slots?.[slot] !== shardId) return undefined;
+      shardIds.push(shardId);
+    }
+    return shardIds;
   }
 
   /** Resolves when the keyspace is no longer in creation, or has the shard of `slot`. */
@@ -144,6 +183,7 @@ export class SlotMap {
       const { shards, removedShardIds, isCurrent, isComplete } = change;
       for (const shardId of removedShardIds) this.#owners.delete(shardId);
       for (const shard of shards) this.#put(shard);
+      if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#fillAgain();
       if (!isCurrent) continue;
       this.#isCurrent = true;
       this.#creating = change.creatingKeyspaces ?? [];
@@ -158,7 +198,8 @@ export class SlotMap {
 
   /** In another deployment the same shard ids may belong to other keyspaces. */
   #clear(): void {
-    for (const known of [this.#keyspaces, this.#byShard, this.#owners, this.#copies]) known.clear();
+    for (const known of [this.#keyspaces, this.#byShard, this.#owners, this.#ranges, this.#retired, this.#copies])
+      known.clear();
     this.#isComplete = false;
   }
 
@@ -166,20 +207,40 @@ export class SlotMap {
     return [...new Set(this.#owners.values())].filter((name) => !this.#copies.has(name));
   }
 
-  #put({ shardId, slots: ordinary, copySlots }: RegistryShard): void {
+  /** A host that lags gives a parent its slots back for a while, and the registry does not tell of its children again. */
+  #fillAgain(): void {
+    for (const shardId of this.#owners.keys()) this.#fill(shardId);
+  }
+
+  #fill(shardId: ShardId): void {
+    const { firstSlot = 0, lastSlot = -1 } = this.#ranges.get(shardId) ?? {};
+    const own = this.#byShard.get(shardId)?.subarray(firstSlot, lastSlot + 1);
+    if (own === undefined || own.every((known) => known === shardId)) return;
+    own.fill(shardId);
+    this.#version += 1;
+  }
+
+  #put({ shardId, slots: ordinary, copySlots, retiredSlots }: RegistryShard): void {
+    if (retiredSlots !== undefined) this.#retired.add(shardId);
+    else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
-    if (own === undefined) return void this.#owners.delete(shardId);
-    const { keyspace, firstSlot, lastSlot } = own;
-    this.#owners.set(shardId, keyspace);
-    if (ordinary === undefined) this.#copies.add(keyspace);
-    else this.#copies.delete(keyspace);
+    if (own === undefined) this.#owners.delete(shardId);
+    // A host that has started since the split must find the successors of its retired replica, too.
+    const range = own ?? retiredSlots;
+    if (range === undefined) return;
+    const { keyspace } = range;
     let slots = this.#keyspaces.get(keyspace);
     if (slots === undefined) {
       slots = new Float64Array(SLOTS);
       this.#keyspaces.set(keyspace, slots);
     }
-    slots.fill(shardId, firstSlot, lastSlot + 1);
     this.#byShard.set(shardId, slots);
+    this.#ranges.set(shardId, range);
+    if (own === undefined) return;
+    this.#owners.set(shardId, keyspace);
+    if (ordinary === undefined) this.#copies.add(keyspace);
+    else this.#copies.delete(keyspace);
+    this.#fill(shardId);
   }
 
   /** Resolves at the next change. Rejects with `#problem` when `signal` aborts. */

@@ -23,6 +23,7 @@ import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
 import { lostRows, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
+import { NO_SUCCESSORS, pagesOfEach } from "./successors.js";
 import { checkStamp, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
@@ -56,25 +57,40 @@ export interface ImportCounts {
   readonly skipped: number;
 }
 
-export async function* exportShard(
+/** The types that a shard has still to export, and the last exported key of the first. */
+interface ExportPosition {
+  readonly types: readonly string[];
+  readonly after?: string | undefined;
+}
+
+export async function* exportShards(
+  operate: Operate,
+  shardIds: readonly ShardId[],
+  only: string | undefined,
+  successors = NO_SUCCESSORS,
+): AsyncGenerator<ObjectRecord> {
+  const typesOf = async (shardId: ShardId): Promise<string[]> =>
+    only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects).sort() : [only];
+  const read = async (shardId: ShardId, from: ExportPosition | undefined) => {
+    const { types, after } = from ?? { types: await typesOf(shardId) };
+    const [type, ...others] = types;
+    const records =
+      type === undefined ? [] : await operate(shardId, "export", { type, after, exact: true, withStamps: true });
+    const next: ExportPosition = records.length > 0 ? { types, after: records.at(-1)?.key } : { types: others };
+    return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
+  };
+  for await (const { shardId, records } of pagesOfEach(successors, shardIds, read)) {
+    // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
+    for (const record of records) yield* recordsOf(operate, shardId, record);
+  }
+}
+
+export function exportShard(
   operate: Operate,
   shardId: ShardId,
   only: string | undefined,
 ): AsyncGenerator<ObjectRecord> {
-  const types = only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects) : [only];
-  for (const type of types.sort()) {
-    let after: string | undefined;
-    do {
-      const page: readonly EncodedRecord[] = await operate(shardId, "export", {
-        type,
-        after,
-        exact: true,
-        withStamps: true,
-      });
-      for (const record of page) yield* recordsOf(operate, shardId, record);
-      after = page.at(-1)?.key;
-    } while (after !== undefined);
-  }
+  return exportShards(operate, [shardId], only);
 }
 
 /** Writes a page, and resolves to the number of objects that were written. */

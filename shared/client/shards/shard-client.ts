@@ -110,6 +110,8 @@ export class ShardClient {
   #isClosed = false;
   /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
   locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
+  /** True for a shard that was split. Set together with `locate`. @internal */
+  isRetired: ((shardId: ShardId) => boolean) | undefined;
 
   /**
    * `access` defaults to that of the registry. Closing the client does not close the registry. Throws
@@ -204,20 +206,22 @@ export class ShardClient {
     const query = inputBytes(given, "query");
     let watched = shardId;
     let epoch: number | undefined;
+    const locate = (after: Index): ShardId => {
+      // In another shard, a reader that has had a value could go back in time. A child begins where its parent ended.
+      if (after === 0 || this.isRetired?.(watched) === true)
+        watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
+      return watched;
+    };
     const open = (after: Index): Promise<OpenWatch> => {
       epoch ??= this.#epoch;
       if (epoch !== this.#epoch) return Promise.reject(movedError());
-      return this.#try(watched, options, {
+      return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
         names: WATCH_OPTIONS,
         call: async (host, timeoutMs) => {
           const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options), after }, true);
           return { values, first: await values.next() };
         },
-        locate: () => {
-          // In another shard, a reader that has had a value could go back in time.
-          if (after === 0) watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
-          return watched;
-        },
+        locate: () => locate(after),
         again: isReadAgain,
         from: options?.from ?? this.#readFrom,
         share: 0.5,

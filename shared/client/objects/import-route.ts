@@ -1,0 +1,100 @@
+/**
+ * Sends the operations of an import, also to the successors of a shard that is split meanwhile.
+ *
+ * Invariant: a page is written once. Its parts go to the successors under the id of the page, and these have inherited
+ * the answers of their parent.
+ */
+import { copyError, isOpError } from "../../errors.js";
+import { type ImportPage, type Operate, type Operations, operationCall } from "../../objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import type { Successors } from "./successors.js";
+
+export interface KeyedShards {
+  readonly successors: Successors;
+  shardOf(key: string): Promise<ShardId>;
+}
+
+/** Sends calls, all with one id. */
+export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
+
+/** Resolves to the number of objects that were written. */
+export async function writePage(
+  shards: KeyedShards,
+  send: SendWithId,
+  shardId: ShardId,
+  page: ImportPage,
+): Promise<number> {
+  const write = async (to: ShardId) => Number(decodeValue((await send(operationCall(to, "import", page))).value));
+  let isUnsure = false;
+  try {
+    return await write(shardId);
+  } catch (error) {
+    await shards.successors(shardId, error);
+    isUnsure = isOpError(error) && error.outcome === "unknown";
+  }
+  let written = 0;
+  for (const [child, records] of await byShard(shards, page.records)) {
+    try {
+      written += await writePage(shards, send, child, { ...page, records });
+      isUnsure = true;
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      // The parent has written the page, and its answer was lost. A shard that has the answer writes nothing.
+      if (error.code === "DL_ERR_CALL_ID_REUSED") return await storedAnswer(shards, child, write);
+      throw isUnsure ? copyError(error, { outcome: "unknown" }) : error;
+    }
+  }
+  return written;
+}
+
+async function storedAnswer(
+  shards: KeyedShards,
+  shardId: ShardId,
+  ask: (shardId: ShardId) => Promise<number>,
+): Promise<number> {
+  try {
+    return await ask(shardId);
+  } catch (error) {
+    const [first = shardId] = await shards.successors(shardId, error);
+    return await storedAnswer(shards, first, ask);
+  }
+}
+
+/**
+ * For the other operations of an import. One that names a key goes to the successor that has it. The rest only check
+ * something against the definitions, which any successor can do.
+ */
+export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {
+  const across: Operate = async (shardId, name, argument) => {
+    try {
+      return await operate(shardId, name, argument);
+    } catch (error) {
+      const [first = shardId] = await shards.successors(shardId, error);
+      const { key, objects } = Object(argument);
+      if (name === "sizes") return (await sizesOf(objects)) as Operations[typeof name][1];
+      return await across(typeof key === "string" ? await shards.shardOf(key) : first, name, argument);
+    }
+  };
+  const sizesOf = async (objects: Operations["sizes"][0]["objects"]): Promise<Operations["sizes"][1]> => {
+    const found = new Map<unknown, Operations["sizes"][1][number] | undefined>();
+    for (const [shardId, own] of await byShard(shards, objects)) {
+      const sizes = await across(shardId, "sizes", { objects: own });
+      for (const [at, object] of own.entries()) found.set(object, sizes[at]);
+    }
+    return objects.map((object) => found.get(object) ?? []);
+  };
+  return across;
+}
+
+async function byShard<Item extends { readonly key: string }>(
+  { shardOf }: KeyedShards,
+  items: readonly Item[],
+): Promise<Map<ShardId, Item[]>> {
+  // All are looked up at one moment. Otherwise a shard and its own successor could both get a part.
+  const shardIds = await Promise.all(items.map(({ key }) => shardOf(key)));
+  const parts = new Map<ShardId, Item[]>(shardIds.map((shardId) => [shardId, []]));
+  for (const [at, item] of items.entries()) parts.get(shardIds[at] ?? 0)?.push(item);
+  return parts;
+}
