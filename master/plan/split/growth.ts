@@ -7,7 +7,6 @@ import { PlanContext } from "../context.js";
 import { commit } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView, Reason } from "../types.js";
 import { autoSplit } from "./auto-shards.js";
-import { cutSlot } from "./cut.js";
 import { expectedPauseMs } from "./pause.js";
 import {
   keyspaceObstacle,
@@ -27,7 +26,6 @@ const WISHES_MAX = 8;
 
 interface Share {
   readonly shardId: ShardId;
-  readonly firstSlot: number;
   readonly slots: number;
   pieces: number;
 }
@@ -138,16 +136,14 @@ function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | {
 
 function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
   const reason = `it has ${keyspace.ranges.length} of ${wanted} shards`;
-  return sharesOf(keyspace, wanted).map(({ shardId, firstSlot, slots }) => {
-    return { keyspace, shardId, atSlot: cutSlot(firstSlot, slots, wanted), reason };
-  });
+  return sharesOf(keyspace, wanted).map(({ shardId }) => ({ keyspace, shardId, toward: wanted, reason }));
 }
 
 /** The shards that must be split for ranges as equal as possible, the widest first. */
 function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
   if (wanted <= keyspace.ranges.length) return [];
   const shares = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {
-    return { shardId, firstSlot, slots: lastSlot - firstSlot + 1, pieces: 1 };
+    return { shardId, slots: lastSlot - firstSlot + 1, pieces: 1 };
   });
   for (let count = shares.length; count < wanted; count++) {
     shares.reduce((best, next) => (next.slots * best.pieces > best.slots * next.pieces ? next : best)).pieces += 1;

@@ -1,5 +1,6 @@
 /** Decides whether the split of a shard may begin now, and builds its command. Operators and the planner ask alike. */
 import { bytesText } from "../../../shared/codec/size-text.js";
+import { SLOTS } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -10,12 +11,12 @@ import {
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   openSplits,
+  type SlotBounds,
   slotsOf,
   supports,
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { passShard } from "../shard-rules.js";
-import { cutSlot } from "./cut.js";
 import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
 import { whyNoRoom } from "./room.js";
 
@@ -26,8 +27,8 @@ const PAUSES_MAX = 4;
 export interface SplitWish {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
-  /** The first slot of the second child. Default: the middle. */
-  readonly atSlot?: number;
+  /** The number of shards to which the split is a step. Without it the shard is halved. */
+  readonly toward?: number;
   readonly reason: string;
 }
 
@@ -85,7 +86,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
   }
   const pauseMs = expectedPauseMs(sizeBytes, storageOf(shard.spec.app));
   const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
-  const atSlot = wish.atSlot ?? cutSlot(slots.firstSlot, slots.lastSlot - slots.firstSlot + 1);
+  const atSlot = cutSlot(slots, wish.toward);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const afterSplitId = leader.split.splitId;
   const halves = `${slots.firstSlot}-${atSlot - 1} and ${atSlot}-${slots.lastSlot}`;
@@ -115,6 +116,13 @@ export function pauseObjection(shardId: ShardId, pauseMs: number): string {
 
 export function secondsText(ms: number): string {
   return `${Math.ceil(ms / 100) / 10} s`;
+}
+
+/** The first slot of the second child. A range that is to become three shards is cut after a third, so all are equal. */
+function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
+  const slots = lastSlot - firstSlot + 1;
+  const pieces = Math.max(2, Math.round((slots * toward) / SLOTS));
+  return firstSlot + Math.max(1, Math.round((slots * Math.floor(pieces / 2)) / pieces));
 }
 
 function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): Obstacle | undefined {
