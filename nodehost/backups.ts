@@ -18,5 +18,4 @@ export {
 } from "./objects/admin/backup.js";
 export type { Finding } from "./objects/admin/findings.js";
 export { Rehearsal, type RehearsalReport } from "./objects/admin/rehearsal.js";
-export { childPayload } from "./objects/admin/split.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

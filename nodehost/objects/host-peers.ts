@@ -51,6 +51,10 @@ export class HostPeers implements ObjectPeers {
     return target === from ? undefined : target;
   }
 
+  mapVersion(): number {
+    return this.#connection?.slots.version ?? 0;
+  }
+
   watch(shardId: ShardId, query: Uint8Array, options: ClientCallOptions): AsyncIterable<WatchedValue<unknown>> {
     if (this.#connection !== undefined) return this.#connection.shards.watch(shardId, query, options);
     return this.#watchLater(shardId, query, options);
@@ -83,6 +87,7 @@ export class HostPeers implements ObjectPeers {
     const slots = new SlotMap(registry, undefined);
     const shards = new ShardClient(registry);
     shards.locate = slots.locate;
+    shards.isRetired = slots.isRetired;
     this.#connection = { registry, slots, shards };
     if (signal.aborted) this.close();
     return this.#connection;

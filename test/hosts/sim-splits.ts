@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { defined } from "../../shared/assert.js";
 import { type Operations, operateWith, operationCall } from "../../shared/objects/operations.js";
 import { FIRST_CHILD, type Incident } from "./object-faults.js";
-import { type Child, SimChildren } from "./sim-children.js";
+import { type Birth, SimChildren } from "./sim-children.js";
 import { SHARDS, type SimKeyspace, type SimObjects } from "./sim-objects.js";
 import { type Range, SimRegistry, shardIn } from "./sim-registry.js";
 
@@ -124,14 +124,15 @@ export class SimSplits {
       const late = objects.pause(endMs - world.nowMs).then(() => ({ sealedIndex: 0 }));
       ({ sealedIndex } = await Promise.race([this.#order(parent.shardId, "freeze", { splitId }), late]));
     }
-    const children = sealedIndex === 0 ? [] : this.#createChildren(parent, splitId, sealedIndex);
-    const hasQuorum = ({ shardId }: Child): boolean => objects.cluster.leaderNow(shardId) !== -1;
+    const birth = sealedIndex === 0 ? undefined : this.#createChildren(parent, splitId, sealedIndex);
+    const children = birth?.children ?? [];
+    const hasQuorum = ({ shardId }: Range): boolean => objects.cluster.leaderNow(shardId) !== -1;
     while (!isLate() && !children.every(hasQuorum)) await objects.pause(10);
-    if (isLate() || world.random.int(8) === 0) return await this.#abort(parent, splitId, children);
+    if (birth === undefined || isLate() || world.random.int(8) === 0) return await this.#abort(parent, splitId, birth);
     this.#note(`split ${splitId} is published: ${children.map(({ shardId }) => shardId)}`);
     registry.publish(parent, children);
     this.counts.published += 1;
-    for (const child of children) child.fate = "published";
+    birth.fate = "published";
     this.#shardIds.push(...children.map(({ shardId }) => shardId));
     // A master may fail between any two of these.
     const delayed = (order: () => Promise<unknown>) =>
@@ -143,32 +144,31 @@ export class SimSplits {
     ]);
   }
 
-  #createChildren(parent: Range, splitId: number, sealedIndex: number): Child[] {
-    const { objects, children } = this.#parts;
-    const { firstSlot, lastSlot, shardId: parentId } = parent;
+  #createChildren(parent: Range, splitId: number, sealedIndex: number): Birth {
+    const { objects } = this.#parts;
+    const { firstSlot, lastSlot, shardId: parentShardId } = parent;
     const middle = Math.ceil((firstSlot + lastSlot) / 2);
-    const seen = this.#seen.get(parentId);
+    const seen = this.#seen.get(parentShardId);
     if (seen !== undefined && seen.index <= sealedIndex) Object.assign(seen, { index: sealedIndex, isOpen: false });
-    const ranges = [
-      { shardId: FIRST_CHILD + 2 * (splitId - 1), firstSlot, lastSlot: middle - 1 },
-      { shardId: FIRST_CHILD + 2 * (splitId - 1) + 1, firstSlot: middle, lastSlot },
+    const shardId = FIRST_CHILD + 2 * (splitId - 1);
+    const children = [
+      { shardId, firstSlot, lastSlot: middle - 1 },
+      { shardId: shardId + 1, firstSlot: middle, lastSlot },
     ];
-    return ranges.map((range) => {
-      const child: Child = { ...range, parentId, splitId, sealedIndex, hosts: new Set(), fate: "open" };
-      this.#seen.set(range.shardId, { range, index: 0, isOpen: false });
-      for (const number of HOSTS) {
-        const { random } = objects.cluster.world;
-        const delayMs = random.int(random.int(6) === 0 ? 800 : 10);
-        this.#inBackground(objects.pause(delayMs).then(() => children.create(child, number)));
-      }
-      return child;
-    });
+    const birth: Birth = { parentShardId, splitId, children, fate: "open" };
+    for (const range of children) this.#seen.set(range.shardId, { range, index: 0, isOpen: false });
+    for (const number of HOSTS) {
+      const { random } = objects.cluster.world;
+      const delayMs = random.int(random.int(6) === 0 ? 800 : 10);
+      this.#inBackground(objects.pause(delayMs).then(() => this.#parts.children.create(birth, number)));
+    }
+    return birth;
   }
 
-  async #abort(parent: Range, splitId: number, children: readonly Child[]): Promise<void> {
+  async #abort(parent: Range, splitId: number, birth: Birth | undefined): Promise<void> {
     this.#note(`split ${splitId} is aborted`);
     this.counts.aborted += 1;
-    for (const child of children) child.fate = "deleted";
+    if (birth !== undefined) birth.fate = "deleted";
     await this.#order(parent.shardId, "thaw", { splitId });
   }
 
