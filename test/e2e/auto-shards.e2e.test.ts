@@ -86,6 +86,8 @@ test("a keyspace with automatic shards gets one for each new host, and none for 
   const events = await limit.until("the events", () => control.events());
   assert.equal(events.filter(({ kind }) => kind === "shard.split").length, 2);
   assert.ok(events.some(({ text }) => /split: .*there are 3 hosts for 2 shards/.test(text)));
+  const look = await (await fetch(`http://${cluster.masters[0]?.httpAddress}/api/keyspaces`)).text();
+  assert.match(look, /"isAuto":true,"growth":""/);
   const metrics = await (await fetch(`http://${cluster.masters[0]?.httpAddress}/metrics`)).text();
   assert.match(metrics, /^drumline_master_shards_retired 2$/m);
   assert.match(metrics, /^drumline_master_split_open_seconds 0$/m);
