@@ -49,6 +49,13 @@ const BUGS: readonly Mutant[] = [
     invariant: "a message that a frozen shard refuses is lost",
   },
   {
+    id: "refused-entry-counts",
+    file: "nodehost/objects/run/replica-port.ts",
+    find: "if (result?.value === FROZEN.value) return frozenError();",
+    replace: "if (result?.value === FROZEN.value) return { value: 0 };",
+    invariant: "a delivery or a command that the freeze overtakes is taken for applied",
+  },
+  {
     id: "sealed-with-messages",
     file: "nodehost/objects/state/machine.ts",
     find: "if (this.#split.phase !== SplitPhase.Draining || this.#outbox.all.size > 0) return;",
