@@ -32,6 +32,7 @@ import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
+import { checkExistingRanges } from "./existing-ranges.js";
 import type { OrderContext } from "./host-orders.js";
 
 const SHARDS_DEFAULT = 16;
@@ -56,11 +57,12 @@ interface CreateRequest {
  * DL_ERR_VERSION if the feature level is too low for keyspaces.
  */
 export async function createKeyspace(
-  { env, master, view }: OrderContext,
+  context: OrderContext,
   leading: Leading,
   settings: ReplicaSettings,
   request: CreateRequest,
 ) {
+  const { env, master, view } = context;
   const isAuto = request.defaulted?.includes("shards") === true;
   const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
   const spec = specOf({ ...request, defaulted }, view.db, settings);
@@ -78,6 +80,7 @@ export async function createKeyspace(
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
     plan.unshift(`${shardIds.length} shards of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`);
   }
+  if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
   if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");
   if (request.dryRun) return { created: false, plan };
   await master.store.commit({

@@ -31,7 +31,10 @@ const {
     .option("--minutes <n>", "how long", positive, 10)
     .option("--seed <n>", "of the faults; the times of the machine are not part of it (default: any)", whole)
     .addOption(
-      new Option("--workload <name>", "objects: accounts beside objects with bugs, wrong clocks, and a restored backup")
+      new Option(
+        "--workload <name>",
+        "objects: accounts beside objects with bugs, wrong clocks, splits, and a restored backup",
+      )
         .choices(["kv", "objects"])
         .default("kv"),
     )

@@ -5,7 +5,7 @@ import { ExportClient } from "../../../shared/client/hosts/export-client.js";
 import { type ClientAccess, HostClient } from "../../../shared/client/index.js";
 import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { operationCall } from "../../../shared/objects/operations.js";
+import { operateWith, operationCall } from "../../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../../shared/types/ids.js";
 import { supports } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
@@ -82,6 +82,14 @@ export class BackupHosts {
   /** Ends the pause of a shard of a copy. */
   async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
     await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
+  }
+
+  /** The first page of keys of each type of objects. */
+  async someKeys(shardId: ShardId, timeoutMs: number): Promise<string[]> {
+    const { client } = this.#choose(shardId, 0);
+    const operate = operateWith((call) => client.callObject(call, { timeoutMs }));
+    const types = Object.keys((await operate(shardId, "status", undefined)).objects);
+    return (await Promise.all(types.map((type) => operate(shardId, "keys", { type, after: undefined })))).flat();
   }
 
   cutPort(holdMs: number): CutPort<PinnedSource> {

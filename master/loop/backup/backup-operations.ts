@@ -20,6 +20,7 @@ import { resumeShards } from "./keyspace-cut.js";
 
 const REMEMBERED = 20;
 const RESUME_MS = 8_000;
+const KEYS_MS = 4_000;
 const SETTLE_MS = 1_000;
 
 export interface BackupOperation {
@@ -131,6 +132,17 @@ export class BackupOperations {
     const hosts = new BackupHosts(view, access, signal, env.timers);
     try {
       await resumeShards(env, shardIds, RESUME_MS, (shardId, attempt) => hosts.resume(shardId, attempt, RESUME_MS / 3));
+    } finally {
+      hosts.close();
+    }
+  }
+
+  /** Some keys of the objects of a shard, from one of its replicas. */
+  async someKeys(shardId: ShardId): Promise<string[]> {
+    const { env, view, access, signal } = this.#context();
+    const hosts = new BackupHosts(view, access, signal, env.timers);
+    try {
+      return await hosts.someKeys(shardId, KEYS_MS);
     } finally {
       hosts.close();
     }

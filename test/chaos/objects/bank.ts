@@ -16,7 +16,7 @@ const RUSH_PAUSE_MS = 150;
 const SMALL = { parts: 1, paddingBytes: 0 };
 const LARGE = { parts: 8, paddingBytes: 60_000 };
 
-/** A key with this beginning in the shard at this position. */
+/** A key with this beginning in the shard that has this position before the first split. */
 export function keyIn(shard: number, prefix: string): string {
   for (let i = 0; ; i++) {
     const slot = slotOf(`${prefix}-${i}`);

@@ -2,6 +2,7 @@
  * A broker, masters and hosts as processes of the command, with a keyspace of accounts. Like a service manager, it starts
  * every process again that ends.
  */
+import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,6 +12,7 @@ import { childEnvironment, DrumlineProcess } from "../../../deploy/cli/local/chi
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { connect, type ObjectClient } from "../../../nodehost/objects.js";
 import { MasterClient } from "../../../shared/client/index.js";
+import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 
 const beside = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
@@ -18,7 +20,7 @@ const MAIN = beside("../../../deploy/cli/main.js");
 const OBJECTS = "../../../nodehost/objects.js";
 const HOST_NODE_FLAGS = ["--max-old-space-size=128", "--import", beside("./preload.js")];
 const DEPLOYMENT = 77;
-const KEYSPACE = "bank";
+export const KEYSPACE = "bank";
 export const SHARDS = 6;
 const HOSTS = 3;
 /** Only ends a run that is broken. */
@@ -46,6 +48,7 @@ export class ChaosDeployment {
   readonly #all: Member[] = [];
   readonly #clients: { close(): void }[] = [];
   #hostPorts: readonly number[] = [];
+  #admin: MasterClient | undefined;
   #isClosed = false;
 
   constructor(dir: string) {
@@ -57,13 +60,20 @@ export class ChaosDeployment {
     writeFileSync(join(dir, "accounts.mjs"), readFileSync(beside("./accounts.js"), "utf8").replace(OBJECTS, objects));
   }
 
+  get admin(): MasterClient {
+    return this.#admin ?? assert.fail("the masters were not started");
+  }
+
   async create(): Promise<void> {
     const ports = await this.#configure(3);
     const admin = await this.#startAll(ports);
     await patiently("all hosts are up", async () => (await admin.status()).hosts.up === HOSTS);
     await patiently("a keyspace", () => admin.createKeyspace(KEYSPACE, { app: "accounts", shards: SHARDS, voters: 3 }));
     await admin.waitForKeyspace(KEYSPACE, { timeoutMs: PATIENCE_MS });
-    await patiently("the feature level of this version", async () => (await admin.status()).featureLevel >= 3);
+    await patiently(
+      "the feature level of this version",
+      async () => (await admin.status()).featureLevel === FEATURE_LEVEL,
+    );
   }
 
   /** Follows the guide for a deployment that has lost everything. Resolves to the plan of the restore. */
@@ -80,7 +90,8 @@ export class ChaosDeployment {
     await patiently("the loss is acknowledged", () => this.command("host", "acknowledge", ...lost));
     const confirm = ["master", "recover", "--confirm", "--deployment", String(DEPLOYMENT)];
     await patiently("the masters are confirmed", () => this.command(...confirm));
-    const shards = (await admin.keyspace(KEYSPACE)).shards.map(({ shardId }) => shardId);
+    const { shards: ranges, retiredShards = [] } = await admin.keyspace(KEYSPACE);
+    const shards = [...ranges.map(({ shardId }) => shardId), ...retiredShards];
     return await patiently("the restore begins", () => admin.restoreShards({ from: backup, shards }));
   }
 
@@ -160,6 +171,7 @@ export class ChaosDeployment {
     await this.ready();
     const admin = new MasterClient(masterPorts.map((port) => `127.0.0.1:${port + 1}`));
     this.#clients.push(admin);
+    this.#admin = admin;
     return admin;
   }
 

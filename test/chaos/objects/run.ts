@@ -10,11 +10,12 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { ObjectClient } from "../../../nodehost/objects.js";
+import { slotOf } from "../../../shared/codec/slots.js";
 import { errorText } from "../../../shared/errors.js";
 import { generator } from "../../linear/generate.js";
 import type { Account, Bug } from "./accounts.js";
 import { audit, Bank, type Bounds, KEYS, keyIn } from "./bank.js";
-import { ChaosDeployment, type Member, PATIENCE_MS, patiently, SHARDS } from "./deployment.js";
+import { ChaosDeployment, KEYSPACE, type Member, PATIENCE_MS, patiently, SHARDS } from "./deployment.js";
 
 export interface ObjectsOptions {
   readonly minutes: number;
@@ -33,7 +34,17 @@ export interface ObjectsReport {
 
 const BUGS: readonly Bug[] = ["throw", "leak", "hang", "exhaust"];
 const PLACES = ["command", "alarm", "message"] as const;
-const OTHERS = ["large messages", "kill", "pause", "kill a master", "clock", "backup", "kill in a backup"] as const;
+const OTHERS = [
+  "large messages",
+  "kill",
+  "pause",
+  "kill a master",
+  "clock",
+  "backup",
+  "kill in a backup",
+  "split",
+  "kill in a split",
+] as const;
 type Place = (typeof PLACES)[number];
 type Fault = { readonly kind: (typeof OTHERS)[number] } | { readonly kind: string; bug: Bug; place: Place };
 
@@ -44,6 +55,8 @@ export const FAULTS: readonly Fault[] = [
 
 /** Each host may end once before it runs tasks with care, and one more finds the culprit. */
 const DEATHS_PER_BUG_MAX = 6;
+/** About the time that the split of a small shard takes. */
+const SPLIT_MS = 1_000;
 const DAY_MS = 86_400_000;
 
 /** Rejects with the seed and the last faults if a check fails. */
@@ -179,8 +192,7 @@ class Run {
         .sendBug(key, bug)
         .catch(unknownIsFine);
     await patiently(`the ${place} of ${key} has run, or the status shows that it fails`, async () => {
-      const status = (await this.#client.status())[shard];
-      if (status?.failing.some((task) => task.key === key)) return true;
+      if ((await this.#client.status()).some(({ failing }) => failing.some((task) => task.key === key))) return true;
       const { bug: stored, alarmIsSet, got } = await account(key).books();
       return place === "alarm" ? stored === bug && !alarmIsSet : Object.keys(got).length > 0;
     });
@@ -209,6 +221,10 @@ class Run {
       deployment.setClocks(offsetMs);
       await Promise.all([this.#bank.proveProgress(), pause(5_000)]);
       deployment.setClocks(0);
+    } else if (kind === "split") {
+      await patiently("a split succeeds", async () => await this.#endOf(await this.#beginSplit()));
+    } else if (kind === "kill in a split") {
+      await this.#killInSplit(forMs);
     } else if (kind === "backup") {
       this.#say("backup");
       await patiently("a backup succeeds", () => this.#backUp());
@@ -219,6 +235,42 @@ class Run {
       const failed = (error: unknown): void => this.#say(`the backup has failed: ${errorText(error).slice(0, 300)}`);
       await Promise.all([this.#backUp().catch(failed), pause(afterMs).then(() => deployment.kill(member, forMs))]);
     }
+  }
+
+  /** Splits the shard of an account or of an object with a bug, while many messages are on their way. */
+  async #beginSplit(): Promise<number> {
+    const { admin } = this.#deployment;
+    const keys = [...KEYS, ...this.#planted.values()];
+    const key = keys[this.#int(keys.length)] ?? "";
+    const { shards } = await admin.keyspace(KEYSPACE);
+    const { shardId } = shards.find(({ lastSlot }) => slotOf(key) <= lastSlot) ?? assert.fail(`${key} has no shard`);
+    this.#bank.rush = true;
+    await admin.splitShard(shardId);
+    this.#say(`split shard ${shardId}, which has ${key}`);
+    return shardId;
+  }
+
+  /** Resolves to true if the shard was split, and to false if its split was aborted. */
+  async #endOf(shardId: number): Promise<boolean> {
+    const { retiredShards = [], shards } = await patiently("the split ends", async () => {
+      const keyspace = await this.#deployment.admin.keyspace(KEYSPACE);
+      return keyspace.splitOperationId === undefined ? keyspace : undefined;
+    });
+    this.#bank.rush = false;
+    const isSplit = retiredShards.includes(shardId);
+    this.#say(isSplit ? `the keyspace has ${shards.length} shards` : `the split of shard ${shardId} was aborted`);
+    return isSplit;
+  }
+
+  async #killInSplit(forMs: number): Promise<void> {
+    const deployment = this.#deployment;
+    const member = this.#one([...deployment.hosts, ...deployment.masters]);
+    const afterMs = this.#int(SPLIT_MS);
+    const shardId = await patiently("a split begins", () => this.#beginSplit());
+    this.#say(`kill ${member.name} after ${afterMs} ms, down for ${forMs} ms`);
+    await pause(afterMs);
+    await deployment.kill(member, forMs);
+    await this.#endOf(shardId);
   }
 
   async #backUp(): Promise<true> {
