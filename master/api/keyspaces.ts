@@ -27,7 +27,14 @@ import {
   slotsByShard,
   slotsOf,
 } from "../db/index.js";
-import { explainGrowth, firstShardCount, forecastGrowth, type PlanView, placeChange } from "../plan/index.js";
+import {
+  explainGrowth,
+  firstShardCount,
+  forecastGrowth,
+  type PlanView,
+  placeChange,
+  unknownParentOf,
+} from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
@@ -64,16 +71,15 @@ export async function createKeyspace(
 ) {
   const { env, master, view } = context;
   const isAuto = request.defaulted?.includes("shards") === true;
-  const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
-  const spec = specOf({ ...request, defaulted }, view.db, settings);
+  const spec = specOf(request, view.db, settings);
   if (isAuto) checkAuto(view.db, spec);
   const isChosen = isAuto && request.shardIds.length === 0;
-  const shardIds = shardIdsOf(isChosen ? { ...request, shards: firstShardCount(view, spec) } : request);
+  const shardIds = shardIdsOf(isChosen ? { shards: firstShardCount(view, spec), shardIds: [] } : request);
   const known = view.db.keyspaces.has(spec.name);
   if (view.db.keyspaces.get(spec.name)?.isCopy === true) {
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
-  if (!known) checkExisting(view.db, request);
+  if (!known) checkExisting(view, request);
   const plan = [...quorumAdvice(spec), ...defaultAfterCreation(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
     const hostIds = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
@@ -104,19 +110,28 @@ function checkAuto(db: MasterView, { app }: ShardSpec): void {
 }
 
 function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
-  const { name, app } = request;
+  // Not a spread: a decoded request has its default values on its prototype.
+  const { name, app, voters, nonVotings, witnesses, placement } = request;
+  const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
+  const given = { voters, nonVotings, witnesses, placement, defaulted };
   if (app === "") throw invalid("app is missing");
   if (name === "" || name.length > NAME_MAX) {
     throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
-  const spec = { name, app, ...withDefaults(request, db, db.keyspaces.get(name)?.spec), settings, region: "" };
+  const spec = { name, app, ...withDefaults(given, db, db.keyspaces.get(name)?.spec), settings, region: "" };
   checkSpec(spec);
   checkNewName(name);
   return spec;
 }
 
 /** Existing shards keep their members and rules, so a request must not ask for others. */
-function checkExisting(db: MasterView, request: CreateRequest): void {
+function checkExisting(view: PlanView, request: CreateRequest): void {
+  const { db } = view;
+  const split = request.shardIds.length === 0 ? undefined : unknownParentOf(view, request.shardIds);
+  if (split !== undefined) {
+    const what = `shard ${split.child} comes from a split of shard ${split.parent}, which alone knows its slots`;
+    throw invalid(`${what}: name the shards with which the keyspace began, and the masters follow their splits`);
+  }
   const { defaulted = [] } = request;
   const given = MEMBER_FIELDS.filter((field) => !defaulted.includes(field));
   for (const shardId of request.shardIds) {
@@ -128,7 +143,7 @@ function checkExisting(db: MasterView, request: CreateRequest): void {
   }
 }
 
-function shardIdsOf({ shards, shardIds }: CreateRequest): readonly number[] {
+function shardIdsOf({ shards, shardIds }: Pick<CreateRequest, "shards" | "shardIds">): readonly number[] {
   if (shardIds.length > 0) {
     if (shards !== 0 && shards !== shardIds.length)
       throw invalid(`shards is ${shards}, and ${shardIds.length} are named`);
@@ -260,10 +275,13 @@ export async function deleteKeyspace({ env, master }: OrderContext, leading: Lea
   return { deleted: true, plan };
 }
 
-/** Refuses to delete a shard whose keyspace would then have slots without a shard. Throws DL_ERR_REJECTED. */
-export function checkNotInKeyspace(db: MasterView, shardId: number): void {
+/**
+ * Refuses to delete a shard whose keyspace would then have slots without a shard, or a retired one that still forwards
+ * calls. Throws DL_ERR_REJECTED.
+ */
+export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
   const split = retirementOf(db, shardId);
-  if (split !== undefined && (split.keyspace !== "" || isSplitOpen(split))) {
+  if (split !== undefined && !isUnavailable && (split.keyspace !== "" || isSplitOpen(split))) {
     const what = `shard ${shardId} is retired, and forwards the calls of clients that do not know of its split`;
     throw new OpError("DL_ERR_REJECTED", `${what}: it is deleted with its keyspace`);
   }

@@ -81,7 +81,8 @@ export async function deleteShard({ env, master, view }: OrderContext, request: 
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
   if (shard.tombstone) return { deleted: false, plan: [] };
-  checkNotInKeyspace(view.db, shardId);
+  const isUnavailable = master.loop.lastPlan?.shards.some((status) => status.shardId === shardId && status.unavailable);
+  checkNotInKeyspace(view.db, shardId, isUnavailable === true);
   const members = [...membersOfShard(shard)];
   const reported = view.image.replicasOf(shardId).map(({ replicaId, hostId }) => [replicaId, hostId] as const);
   const plan = [...new Set([...members, ...reported].map(stopText))];

@@ -1,9 +1,13 @@
 /** Tests splits through the client of the masters, with real masters and hosts. The system simulator has the faults. */
 import assert from "node:assert/strict";
+import { rm } from "node:fs/promises";
 import { type TestContext, test } from "node:test";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
+import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { defineObject, objectApp, objectCalls } from "../../nodehost/objects.js";
 import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
@@ -115,6 +119,32 @@ test("a keyspace grows to equal ranges under calls, is never merged, and keeps i
   const bounds = ({ shards, retiredShards }: typeof after) => [shards.map(({ firstSlot }) => firstSlot), retiredShards];
   assert.deepEqual(bounds(after), bounds(before));
   assert.deepEqual(new Set(await addAll()), new Set([rounds + 1]));
+});
+
+test("masters that are rebuilt from a backup learn the later splits from the shards", async (t) => {
+  const { d, masters, addAll } = await open(t, 1, { voters: 1 });
+  const { directory } = await d.call(MASTER_SERVICE.runBackup, { directory: d.pathOf("backups"), mastersOnly: true });
+  await masters.changeKeyspace("main", { shards: 3 });
+  const boundsOf = (shards: readonly { firstSlot?: unknown; shardId?: unknown }[]) =>
+    shards.map(({ firstSlot, shardId }) => [firstSlot, shardId]);
+  const before = boundsOf((await masters.waitForSplits("main", PATIENT)).shards);
+  for (const id of [1, 2, 3]) await d.closeMaster(id);
+  for (const id of [1, 2, 3]) await rm(d.pathOf(`m${id}`), { recursive: true });
+  const [from, raftAddress] = [`${directory}/shard-0`, `127.0.0.1:${(await freePortTriples(1))[0]}`];
+  const replicaId = Math.max(...(await exportedIds(from))) + 1_000;
+  await importSnapshot({ from, dataDir: d.pathOf("rebuilt"), replicaId, members: new Map([[replicaId, raftAddress]]) });
+  await d.openMasterAt("rebuilt", raftAddress);
+  await eventually("it is confirmed", async () => {
+    const { deploymentId, lineage, plan } = await d.call(MASTER_SERVICE.confirmRecovery, { dryRun: true });
+    const hasAll = plan.filter((line) => line.includes("taken over")).length === 4;
+    return hasAll && (await d.call(MASTER_SERVICE.confirmRecovery, { deploymentId, lineage })).confirmed;
+  });
+  const after = await eventually("three shards", async () => {
+    const [keyspace] = (await d.call(MASTER_SERVICE.listKeyspaces, {})).keyspaces;
+    return keyspace?.shards?.length === 3 ? keyspace : undefined;
+  });
+  assert.deepEqual([boundsOf(after.shards ?? []), after.retiredShardIds], [before, [1, 3]]);
+  assert.deepEqual(new Set(await addAll()), new Set([2]));
 });
 
 test("only a shard of objects in a keyspace can be split", async (t) => {

@@ -209,6 +209,7 @@ const KINDS: readonly Kind[] = [
   "publishSplit",
   "endSplit",
   "setWantedShards",
+  "adoptSplit",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {

@@ -137,7 +137,7 @@ export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | unde
   if (c.kind === "beginSplit") return tell("operation.opened", `: ${c.reason}`);
   const tookMs = Math.max(0, c.atMs - split.begunAtMs);
   if (split.stage === "undone") return tell("shard.thawed", `: the shard runs again after ${tookMs} ms`);
-  if (split.stage === "done") return tell("operation.done", ` done after ${tookMs} ms`);
+  if (c.kind === "endSplit") return tell("operation.done", ` done after ${tookMs} ms`);
   const halves = split.children.map((to) => `slots ${to.firstSlot}-${to.lastSlot} to shard ${to.shardId}`);
   return tell("shard.split", ` in keyspace ${split.keyspace}: ${halves.join(", ")}`);
 }

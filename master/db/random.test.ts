@@ -178,6 +178,33 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     source: text,
     atMs: small,
   }),
+  fc.record({
+    kind: fc.constant("beginSplit" as const),
+    ...{ shardId: small, atSlot: small, lineage: small, cci: small, afterSplitId: small, pauseMaxMs: small },
+    reason: text,
+    atMs: small,
+  }),
+  fc.record({
+    kind: fc.constantFrom("publishSplit" as const, "endSplit" as const),
+    shardId: small,
+    splitId: small,
+    atMs: small,
+  }),
+  fc.record({
+    kind: fc.constant("adoptSplit" as const),
+    shardId: small,
+    splitId: small,
+    children: fc.array(fc.record({ shardId: small, firstSlot: small }), { maxLength: 3 }),
+    atMs: small,
+  }),
+  fc.record({
+    kind: fc.constant("setWantedShards" as const),
+    keyspace: fc.constantFrom("a", "x"),
+    wanted: fc.oneof(small, fc.constant("auto" as const)),
+    allowsPause: fc.boolean(),
+    reason: text,
+    atMs: small,
+  }),
   fc.record({ kind: fc.constant("finishCopy" as const), shardId: small, reason: text, atMs: small }),
   fc.record({
     kind: fc.constant("promoteCopy" as const),

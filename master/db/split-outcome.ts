@@ -1,6 +1,7 @@
-/** The two outcomes of a split that is being prepared. Both give its children shard records. */
+/** The two outcomes of a split that is being prepared, which both give its children shard records, and its end. */
+import type { ShardId } from "../../shared/types/ids.js";
 import { growthOf } from "./keyspaces.js";
-import type { SplitChild, SplitRecord } from "./splits.js";
+import { retirementOf, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
@@ -28,12 +29,31 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;
-    state.putShard(recordOf(state, child, { ...parent.spec, name: state.names.has(name) ? "" : name }, atMs));
+    const spec = { ...parent.spec, name: state.names.has(name) ? "" : name };
+    // A recovery of the masters may have adopted the child.
+    const known = state.shards.get(child.shardId);
+    state.putShard(known ? { ...known, spec, specRevision: state.revision } : recordOf(state, child, spec, atMs));
   }
   const halves = split.children.map(({ firstSlot, shardId }) => ({ firstSlot, shardId }));
   const ranges = keyspace.ranges.flatMap((range) => (range.shardId === split.shardId ? halves : [range]));
   state.keyspaces.set(keyspace.name, { ...keyspace, ranges, growth: { ...growth, failures: 0, failedAtMs: 0 } });
   state.splits.set(split.shardId, { ...split, stage: "published", changedAtMs: atMs });
+}
+
+/** The record of a retired shard outlives it, because it tells which backups are older than the children. */
+export function endSplitOfDeleted(state: MasterState, shardId: ShardId): void {
+  const split = retirementOf(state, shardId);
+  if (split === undefined) state.splits.delete(shardId);
+  else state.splits.set(shardId, { ...split, stage: "done" });
+}
+
+/** Removes the records of deleted shards of which no descendant is left. Children have later splits than their parent. */
+export function pruneSplits(state: MasterState): void {
+  const isKept = (shardId: ShardId): boolean => state.shards.get(shardId)?.tombstone === false;
+  for (const { shardId, children } of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {
+    const hasHeir = children.some((child) => isKept(child.shardId) || state.splits.has(child.shardId));
+    if (!isKept(shardId) && !hasHeir) state.splits.delete(shardId);
+  }
 }
 
 /** A child has no `create` operation and no initial members, so it never starts empty. */

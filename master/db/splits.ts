@@ -1,5 +1,5 @@
 /**
- * Splits of shards: their records, and the commands that change them (docs/internals/splitting.md). update-splits.ts
+ * Splits of shards: their records, and the commands that change them (docs/internals/split-operation.md). update-splits.ts
  * applies these commands.
  *
  *   preparing ─ publishSplit → published ─ endSplit → done
@@ -10,18 +10,19 @@
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
+import type { ChildSlots } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { readList, readPlace, readWord, writeList, writePlace } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
-import type { ReplicaPlace } from "./types.js";
+import type { ReplicaPlace, ShardRecord } from "./types.js";
 
 /** The index is the number on disk: append only. */
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
 
 export type SplitStage = (typeof STAGES)[number];
 
-/** The last split of a shard. It stays for as long as the shard does. */
+/** The last split of a shard. It stays for as long as the shard or one of its descendants does. */
 export interface SplitRecord {
   /** The parent. */
   readonly shardId: ShardId;
@@ -86,6 +87,14 @@ export type SplitCommand =
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /** Records that the shards have obeyed the publication or the abort. */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
+  /** Records a split that a retired shard reports. Its children are ordinary shards until then. */
+  | {
+      readonly kind: "adoptSplit";
+      readonly shardId: ShardId;
+      readonly splitId: number;
+      readonly children: readonly ChildSlots[];
+      readonly atMs: number;
+    }
   | {
       readonly kind: "setWantedShards";
       readonly keyspace: string;
@@ -112,10 +121,14 @@ export function retirementOf({ splits }: Splits, shardId: ShardId): SplitRecord 
   return split?.stage === "published" || split?.stage === "done" ? split : undefined;
 }
 
-/** The retired shards of a keyspace, in the order of their ids. */
-export function retiredShardsOf(db: Splits, keyspace: string): ShardId[] {
+/** The retired shards of a keyspace that are not deleted, in the order of their ids. */
+export function retiredShardsOf(
+  db: Splits & { readonly shards: ReadonlyTable<ShardId, ShardRecord> },
+  keyspace: string,
+): ShardId[] {
   const own = [...db.splits.values()].filter((split) => split.keyspace === keyspace && retirementOf(db, split.shardId));
-  return own.map(({ shardId }) => shardId).sort((a, b) => a - b);
+  const kept = own.filter(({ shardId }) => db.shards.get(shardId)?.tombstone === false);
+  return kept.map(({ shardId }) => shardId).sort((a, b) => a - b);
 }
 
 /** The slots of the parent. */
@@ -185,6 +198,7 @@ export function writeSplitCommand(w: ByteWriter, c: SplitCommand): void {
     w.u64(c.shardId).u32(c.atSlot).u64(c.lineage).u64(c.cci).u64(c.afterSplitId).u64(c.pauseMaxMs).text(c.reason);
   } else if (c.kind === "setWantedShards") writeWanted(w.text(c.keyspace), c).text(c.reason);
   else w.u64(c.shardId).u64(c.splitId);
+  if (c.kind === "adoptSplit") writeList(w, c.children, (to, child) => to.u64(child.shardId).u32(child.firstSlot));
   w.u64(c.atMs);
 }
 
@@ -205,6 +219,13 @@ export const SPLIT_READERS: Readers = {
   }),
   publishSplit: (r) => ({ kind: "publishSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
   endSplit: (r) => ({ kind: "endSplit", shardId: r.u64(), splitId: r.u64(), atMs: r.u64() }),
+  adoptSplit: (r) => ({
+    kind: "adoptSplit",
+    shardId: r.u64(),
+    splitId: r.u64(),
+    children: readList(r, (from) => ({ shardId: from.u64(), firstSlot: from.u32() })),
+    atMs: r.u64(),
+  }),
   setWantedShards: (r) => ({
     kind: "setWantedShards",
     keyspace: r.text(),

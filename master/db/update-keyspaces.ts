@@ -18,6 +18,7 @@ import {
   slotsOf,
 } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
+import { pruneSplits } from "./split-outcome.js";
 import { retiredShardsOf, retirementOf } from "./splits.js";
 import type { MasterState } from "./state.js";
 import { closed } from "./update-operations.js";
@@ -170,6 +171,7 @@ function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandRes
   for (const shardId of shardIdsOf(state, keyspace)) {
     tombstoneShard(state, { kind: "tombstoneShard", shardId, reason: c.reason, atMs: c.atMs });
   }
+  pruneSplits(state);
   return ok();
 }
 

@@ -9,6 +9,7 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
 import type { LifeCommand, RecoverEntry } from "./life-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
+import { pruneSplits } from "./split-outcome.js";
 import type { MasterState } from "./state.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { closed, newOperation } from "./update-operations.js";
@@ -36,6 +37,7 @@ function forgetShards(state: MasterState, shardIds: readonly ShardId[]): Command
     state.forgetShard(shardId);
     forgotten += 1;
   }
+  pruneSplits(state);
   return ok(forgotten);
 }
 

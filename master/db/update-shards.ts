@@ -12,6 +12,7 @@ import { isIdText, isReplicaId, specProblem } from "./check.js";
 import type { Command, ConfirmEntry } from "./commands.js";
 import { writeSpec } from "./records.js";
 import { type CommandResult, ok, refused } from "./result.js";
+import { endSplitOfDeleted } from "./split-outcome.js";
 import type { MasterState } from "./state.js";
 import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
 import { closed, newOperation } from "./update-operations.js";
@@ -130,7 +131,7 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   if (operation !== undefined) {
     closed(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
   }
-  state.splits.delete(c.shardId);
+  endSplitOfDeleted(state, c.shardId);
   state.formerSlots.delete(c.shardId);
   state.putShard({ ...shard, tombstone: true, operationId: 0, failure: undefined });
   return ok(c.shardId);

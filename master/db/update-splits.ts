@@ -8,7 +8,15 @@ import { clip } from "./check.js";
 import { growthOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { publishSplit } from "./split-outcome.js";
-import { openSplits, type SlotBounds, type SplitChild, type SplitCommand, type SplitRecord } from "./splits.js";
+import {
+  isSplitOpen,
+  openSplits,
+  retirementOf,
+  type SlotBounds,
+  type SplitChild,
+  type SplitCommand,
+  type SplitRecord,
+} from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord } from "./types.js";
 import { closed, newOperation } from "./update-operations.js";
@@ -24,6 +32,7 @@ const SPLIT_ID_MAX = 2 ** 48;
 export function applySplitCommand(state: MasterState, c: SplitCommand): CommandResult {
   if (c.kind === "beginSplit") return beginSplit(state, c);
   if (c.kind === "setWantedShards") return setWantedShards(state, c);
+  if (c.kind === "adoptSplit") return adoptSplit(state, c);
   const split = state.splits.get(c.shardId);
   if (split?.splitId !== c.splitId) return refused("DL_ERR_OPERATION_NOT_FOUND", `split ${c.splitId}`);
   if (c.kind === "publishSplit" && split.stage === "preparing") return publish(state, split, c.atMs);
@@ -124,6 +133,37 @@ function end(state: MasterState, split: SplitRecord, atMs: number): CommandResul
   const note = `shards ${children.map((child) => child.shardId).join(" and ")} have its objects`;
   closed(state, operation, { state: "done", note, atMs });
   state.putShard({ ...shard, operationId: 0 });
+  return ok(splitId);
+}
+
+function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
+  const { shardId, splitId, atMs } = c;
+  const owners = slotsByShard(state.keyspaces);
+  const slots = owners.get(shardId);
+  const known = state.splits.get(shardId);
+  if (slots === undefined || !state.shards.has(shardId) || (known !== undefined && isSplitOpen(known))) {
+    return refused("DL_ERR_REJECTED", `shard ${shardId} has no slots, or is in another split`);
+  }
+  const children = c.children.flatMap((child, at): SplitChild[] => {
+    const { confirmed: membership, tombstone } = state.shards.get(child.shardId) ?? {};
+    const lastSlot = (c.children[at + 1]?.firstSlot ?? slots.lastSlot + 1) - 1;
+    const isFree =
+      membership !== undefined && !tombstone && !owners.has(child.shardId) && !retirementOf(state, child.shardId);
+    return isFree && child.firstSlot <= lastSlot ? [{ ...child, lastSlot, membership, places: [] }] : [];
+  });
+  const [low, high] = children;
+  const isPair = c.children.length === 2 && high !== undefined && low?.shardId !== high.shardId;
+  if (!isPair || low?.firstSlot !== slots.firstSlot || splitId > SPLIT_ID_MAX) {
+    return refused(
+      "DL_ERR_INVALID_ARGUMENT",
+      `the children of shard ${shardId} are not two free shards with its slots`,
+    );
+  }
+  state.nextOperationId = Math.max(state.nextOperationId, splitId + 1);
+  const times = { pauseMaxMs: 0, begunAtMs: atMs, changedAtMs: atMs };
+  const split = { shardId, splitId, keyspace: slots.keyspace, stage: "done", children, ...times } as const;
+  publishSplit(state, split, atMs);
+  state.splits.set(shardId, split);
   return ok(splitId);
 }
 

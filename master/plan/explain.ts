@@ -1,5 +1,6 @@
 /** Explains the state of a shard in text for operators: its members, and why the planner takes no action. */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { retirementOf } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
@@ -17,6 +18,9 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
   const lines = [`${title} of app ${app}: ${state}, wanted ${voters} voters, ${nonVotings} non-voting`];
+  const children = retirementOf(view.db, shardId)?.children.map((child) => child.shardId);
+  if (children !== undefined)
+    lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);
   if (facts !== undefined) {
     const { configChangeIndex, lineage } = facts.membership;
     const { quorum, margin } = facts;

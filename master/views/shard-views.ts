@@ -136,7 +136,12 @@ export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus 
   const { state, reason } = stateOfMembers(view, shard, status);
   const children = splitInto(view, shard.shardId);
   if (children.length === 0) return { state, reason };
-  return { state, reason: `retired: split into shards ${children.join(" and ")}${reason && `; ${reason}`}` };
+  const isLost = status?.health === "quorumLost";
+  const wayOut = isLost
+    ? `it has no objects, so if its hosts are lost, run drumline shard delete ${shard.shardId}`
+    : "";
+  const parts = [`retired: split into shards ${children.join(" and ")}`, reason, wayOut];
+  return { state, reason: parts.filter((text) => text !== "").join("; ") };
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {

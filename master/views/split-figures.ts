@@ -12,7 +12,9 @@ export function splitFigures(view: PlanView | undefined) {
     open: open.length,
     oldestMs: most(open.map(({ begunAtMs }) => wallClockMs - begunAtMs)),
     failures: most([...db.keyspaces.values()].map(failuresOf)),
-    retired: [...db.splits.values()].filter(({ shardId }) => retirementOf(db, shardId) !== undefined).length,
+    retired: [...db.splits.values()].filter(
+      ({ shardId }) => retirementOf(db, shardId) && db.shards.get(shardId)?.tombstone === false,
+    ).length,
   };
 }
 

@@ -27,7 +27,9 @@ function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo 
 
 function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
   const split = row.fault === "" ? objects?.splits?.splitOf(row.shardId) : undefined;
-  return split === undefined ? row : { split: { splitId: split.splitId, phase: split.phase }, ...row };
+  if (split === undefined) return row;
+  const { sealedIndex: _, ...reported } = split;
+  return { split: reported, ...row };
 }
 
 /** The part of a host that its report needs. */

@@ -64,6 +64,14 @@ export interface SplitReport {
   /** The last split of which it has had an order; 0 if there was none. */
   readonly splitId: number;
   readonly phase: SplitPhase;
+  /** Only of a retired shard, for masters that have lost the split. */
+  readonly children?: readonly ChildSlots[];
+}
+
+/** A child has the slots of its parent from `firstSlot` up to those of the next child. */
+export interface ChildSlots {
+  readonly shardId: ShardId;
+  readonly firstSlot: number;
 }
 
 /** Why a replica that runs does not apply the entries of its shard in time. */
@@ -328,7 +336,7 @@ export type HostAction =
       readonly kind: "retire";
       readonly replicaId: ReplicaId;
       readonly splitId: number;
-      readonly children: readonly { readonly shardId: ShardId; readonly firstSlot: number }[];
+      readonly children: readonly ChildSlots[];
     }
   /**
    * First start of the replicas of new shards, which are made from this host's sealed replica of their parent. The

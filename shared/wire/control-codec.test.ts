@@ -6,6 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
 import type { Membership } from "../types/membership.js";
+import { emptyMembership } from "../types/membership.js";
 import {
   decodeHostDelta,
   decodeHostRequest,
@@ -213,6 +214,35 @@ const action: fc.Arbitrary<HostAction> = fc.oneof(
     ...replica,
     lineage: uint,
     logEnd: fc.record({ index: positive, term: positive }),
+  }),
+  fc.record({ kind: fc.constantFrom("freeze" as const, "thaw" as const), ...replica, splitId: positive }),
+  fc.record({
+    kind: fc.constant("retire" as const),
+    ...replica,
+    splitId: positive,
+    children: fc.array(fc.record({ shardId: positive, firstSlot: fc.nat(16_383) }), { maxLength: 2 }),
+  }),
+  fc.record({
+    kind: fc.constant("createChildren" as const),
+    ...replica,
+    parentShardId: positive,
+    splitId: positive,
+    settings,
+    children: fc.array(
+      fc
+        .record({
+          shardId: positive,
+          ...replica,
+          firstSlot: fc.nat(99),
+          lastSlot: fc.nat(16_383),
+          leadsFirst: fc.boolean(),
+        })
+        .map((child) => ({
+          ...child,
+          membership: { ...emptyMembership(), voters: new Map([[child.replicaId, "h"]]) },
+        })),
+      { maxLength: 2 },
+    ),
   }),
   fc.record({ kind: fc.constant("remove" as const), ...replica, configChangeIndex: uint }),
 );

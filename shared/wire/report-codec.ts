@@ -7,6 +7,7 @@ import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import type {
   ApplyTrouble,
+  ChildSlots,
   ClusterInfo,
   CopyProgress,
   HostDelta,
@@ -258,7 +259,13 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
     trouble: c.trouble ?? null,
-    split: c.split ? { splitId: c.split.splitId, phase: SPLIT_PHASES.indexOf(c.split.phase) } : null,
+    split: c.split
+      ? {
+          splitId: c.split.splitId,
+          phase: SPLIT_PHASES.indexOf(c.split.phase),
+          children: [...(c.split.children ?? [])],
+        }
+      : null,
   };
 }
 
@@ -301,7 +308,14 @@ const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
   const [splitId, phase] = [uint(m.splitId, "splitId"), SPLIT_PHASES[m.phase ?? 0]];
   if (phase === undefined) throw new MalformedError(`phase ${m.phase} of a split`);
+  if (phase === "retired") return { splitId, phase, children: childrenFromWire(m.children) };
   return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
+}
+
+export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] | null | undefined): ChildSlots[] {
+  return list(children, 2, "children").map(({ shardId, firstSlot }) => {
+    return { shardId: positive(shardId, "shardId"), firstSlot: uint(firstSlot, "firstSlot") };
+  });
 }
 
 /** A kind of a later version is read as "stuck", for which masters replace nothing. */

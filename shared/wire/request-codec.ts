@@ -18,7 +18,7 @@ import type {
 } from "../types/control.js";
 import { cut, list, name, optionalName, positive, present, text, uint } from "./check.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
-import { bucketsFromWire } from "./report-codec.js";
+import { bucketsFromWire, childrenFromWire } from "./report-codec.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -204,12 +204,7 @@ function splitActionFromWire(m: RequestMessage): HostAction {
   };
   if (m.freeze) return { kind: "freeze", ...ids(m.freeze) };
   if (m.thaw) return { kind: "thaw", ...ids(m.thaw) };
-  if (m.retire) {
-    const children = list(m.retire.children, 2, "children").map(({ shardId, firstSlot }) => {
-      return { shardId: positive(shardId, "shardId"), firstSlot: uint(firstSlot, "firstSlot") };
-    });
-    return { kind: "retire", ...ids(m.retire), children };
-  }
+  if (m.retire) return { kind: "retire", ...ids(m.retire), children: childrenFromWire(m.retire.children) };
   if (m.createChildren) {
     return {
       kind: "createChildren",

@@ -2,7 +2,7 @@
 import { changeKeyspace } from "../../master/api/keyspaces.js";
 import { setLimits } from "../../master/api/limits.js";
 import { setShardDefaults } from "../../master/api/shard-defaults.js";
-import { cancelOperation, updateShard } from "../../master/api/shard-orders.js";
+import { cancelOperation, deleteShard, updateShard } from "../../master/api/shard-orders.js";
 import { splitShard } from "../../master/api/split-shard.js";
 import { shardList } from "../../master/views/shard-views.js";
 import type { Ask } from "../../shared/client/masters/index.js";
@@ -25,6 +25,7 @@ export function adminOf(system: SimSystem): Ask {
       [MASTER_SERVICE.splitShard.path]: () => splitShard(own, request),
       [MASTER_SERVICE.changeKeyspace.path]: () => changeKeyspace(own, own, request),
       [MASTER_SERVICE.cancelOperation.path]: () => cancelOperation(own, request),
+      [MASTER_SERVICE.deleteShard.path]: () => deleteShard(own, request),
       [MASTER_SERVICE.setLimits.path]: () => setLimits(own, request),
       [MASTER_SERVICE.setShardDefaults.path]: () => setShardDefaults(own, SETTINGS, request),
     }[method.path];

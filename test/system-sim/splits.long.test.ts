@@ -6,7 +6,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MasterView, openSplits } from "../../master/db/index.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { volume } from "../kit/volume.js";
+import { adminOf } from "./admin.js";
 import { drawOptions, keyspaceOptions } from "./options.js";
 import { SystemRun, systemRun } from "./seeded-run.js";
 
@@ -98,6 +100,24 @@ test("a split does not wait for a voter that has died, and leaves no child witho
   assert.deepEqual([state, run.result().splits], ["failed", 0]);
   assert.match(note, /does not answer; shard \d keeps its objects/);
   assert.ok(updatedAtMs - createdAtMs < 6_000, `aborted after ${updatedAtMs - createdAtMs} ms`);
+  await assertCalm(run);
+});
+
+test("a retired shard can be deleted once it has lost its quorum, and its children go on", async () => {
+  const run = await begun(2);
+  const { system } = run;
+  const shardId = await splitUntil(run, "published");
+  await untilEnded(run);
+  const ask = adminOf(system);
+  await assert.rejects(ask(MASTER_SERVICE.deleteShard, { shardId }), /deleted with its keyspace/);
+  for (const [replicaId, hostId] of run.ledger.newest(shardId)?.voters ?? []) {
+    const host = system.host(hostId) ?? assert.fail();
+    await system.world.until(host.stopReplica(shardId, replicaId).then(() => host.removeData(shardId, replicaId)));
+  }
+  await system.world.run(system.timing.downMs);
+  const { shards } = await ask(MASTER_SERVICE.listShards, { unhealthyOnly: true });
+  assert.match(shards[0]?.reason ?? "", new RegExp(`^retired: .* run drumline shard delete ${shardId}$`));
+  assert.equal((await system.world.until(ask(MASTER_SERVICE.deleteShard, { shardId }))).deleted, true);
   await assertCalm(run);
 });
 

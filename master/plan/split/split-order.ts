@@ -80,8 +80,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
   }
   const sizeBytes = leader.load?.sizeBytes ?? 0;
   for (const { hostId, role } of facts?.members ?? []) {
-    const load = role === "witness" ? undefined : image.report(hostId)?.load;
-    const lack = load && whyNoRoom(load, sizeBytes, storageOf(shard.spec.app));
+    const lack = role === "witness" ? undefined : whyNoRoom(ctx, hostId, sizeBytes, storageOf(shard.spec.app));
     if (lack !== undefined) return rejected(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
   }
   const pauseMs = expectedPauseMs(sizeBytes, storageOf(shard.spec.app));

@@ -1,5 +1,5 @@
 /**
- * Continues the split of a shard (docs/internals/splitting.md). Each step follows from shard 0 and from what replicas
+ * Continues the split of a shard (docs/internals/split-operation.md). Each step follows from shard 0 and from what replicas
  * report, so a new leading master goes on where the old one stopped.
  *
  * Invariants: a parent is told to thaw only after shard 0 has the abort. Children are told to thaw, and a parent to
@@ -10,11 +10,13 @@ import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/con
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import {
   isSplitOpen,
+  type MasterView,
   type Operation,
   retirementOf,
   type ShardRecord,
   type SplitChild,
   type SplitRecord,
+  slotsByShard,
 } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
@@ -25,6 +27,7 @@ import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
+import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /** The parts of `pauseMaxMs` for the outbox to become empty, and for non-voting members that are late. */
 const SEAL_SHARE = 1 / 3;
@@ -230,23 +233,30 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 }
 
 /**
- * For a shard that is not as shard 0 says: a child that was just published, or a shard that has lost an order in a
- * recovery. A split that shard 0 does not know may have been published, so its parent is never thawed.
+ * For a shard that is not as shard 0 says: a child that was just published, a shard that has lost an order in a
+ * recovery, or one whose split the masters have lost in theirs.
  */
 function repeatOrder(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
   const { db } = ctx.view;
   const { shardId } = shard;
-  const { splitId = 0, phase = "open" } = leader?.info.split ?? {};
+  const report = leader?.info.split ?? { splitId: 0, phase: "open" };
+  const { splitId, phase } = report;
   const retirement = retirementOf(db, shardId);
   if (retirement !== undefined) return asking(ctx, [retireOrder(ctx, shard, retirement)], "retiring the shard", "");
+  if (phase === "retired") return adoptSplit(ctx, shard, report);
   const mayThaw =
     phase === "born"
-      ? [...db.keyspaces.values()].some(({ ranges }) => ranges.some((range) => range.shardId === shardId)) ||
-        [...db.splits.values()].some(({ children }) => children.some((child) => child.shardId === shardId))
-      : phase !== "retired" && (db.splits.get(shardId)?.splitId ?? 0) >= splitId;
+      ? isPublishedChild(db, shardId)
+      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasNeverPublished(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], "thawing the shard", "");
-  const state = phase === "retired" ? "retired" : "frozen";
-  return waiting("", `it was ${state} by split ${splitId}, which the masters do not know: their state is older`);
+  const next = phase === "born" ? "delete it once its parent runs again" : "its children may have taken commands";
+  return waiting("", `it is frozen by split ${splitId}, which the masters do not know: ${next}`);
+}
+
+function isPublishedChild(db: MasterView, shardId: ShardId): boolean {
+  const isParent = (split: SplitRecord): boolean =>
+    split.children.some((child) => child.shardId === shardId) && retirementOf(db, split.shardId) !== undefined;
+  return slotsByShard(db.keyspaces).has(shardId) || [...db.splits.values()].some(isParent);
 }
 
 function retireOrder(ctx: PlanContext, shard: ShardRecord, { splitId, children }: SplitRecord) {

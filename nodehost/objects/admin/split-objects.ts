@@ -14,8 +14,8 @@ export function splitObjects(
     splitOf(shardId) {
       const machine = host.machineOf(shardId);
       if (!(machine instanceof ShardMachine)) return undefined;
-      const { splitId, phase, sealedIndex } = machine.split;
-      return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex };
+      const { splitId, phase, sealedIndex, children } = machine.split;
+      return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
     },
     childPayload: (payload, child) => childPayload(payload, { ...child, giveWay }),
   };

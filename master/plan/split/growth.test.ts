@@ -1,0 +1,145 @@
+/** Tests when a split begins and when it is given up, with the reports of a model. The system simulator runs whole splits. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ClusterInfo, HostLoad, SplitReport } from "../../../shared/types/control.js";
+import { specOf, World } from "../../../test/planner/planner-world.js";
+import type { Command } from "../../db/index.js";
+import type { ObservationView } from "../../detect/index.js";
+import { forecastGrowth, type PlanView, plan } from "../index.js";
+
+const MB = 1_000_000;
+
+/** A keyspace of one shard that is to have three. The model knows no objects, so this adds them to its reports. */
+class Growing {
+  readonly world = World.ready(3);
+  sizeBytes = MB;
+  load: Partial<HostLoad> = {};
+  split: SplitReport = { splitId: 0, phase: "open" };
+  view: Partial<PlanView> = {};
+
+  constructor() {
+    const { world } = this;
+    world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0], atMs: 0 });
+    world.run(10_000);
+    world.commit({ kind: "setFeatureLevel", level: 4 });
+    this.want(false);
+  }
+
+  want(allowsPause: boolean): void {
+    this.world.commit({ kind: "setWantedShards", keyspace: "main", wanted: 3, allowsPause, reason: "", atMs: 0 });
+  }
+
+  seen(): PlanView {
+    const view = this.world.view();
+    const real = view.image;
+    const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: this.sizeBytes };
+    const row = (info: ClusterInfo): ClusterInfo => ({ ...info, load, split: this.split });
+    const own: Partial<ObservationView> = {
+      leaderOf(shardId, fresh) {
+        const claim = real.leaderOf(shardId, fresh);
+        return claim && { ...claim, info: row(claim.info) };
+      },
+      replicasOf: (shardId) => real.replicasOf(shardId).map((one) => ({ ...one, info: one.info && row(one.info) })),
+      report: (hostId) => {
+        const report = real.report(hostId);
+        return report && { ...report, load: { ...report.load, ...this.load } };
+      },
+    };
+    const image = new Proxy(real, {
+      get(_, name) {
+        const value = Reflect.get(own, name) ?? Reflect.get(real, name);
+        return typeof value === "function" ? value.bind(real) : value;
+      },
+    });
+    return { ...view, image, ...this.view };
+  }
+
+  /** Commits what a plan records, `afterMs` after the last report. Returns its actions and reasons as text. */
+  step(afterMs = 0): string {
+    const view = this.seen();
+    const { actions, notDone, memory } = plan(view, view.detector.effectiveMs + afterMs, 1);
+    this.view = { ...this.view, memory };
+    const commands = actions.flatMap((action): Command[] => (action.kind === "commit" ? [action.command] : []));
+    for (const command of commands) this.world.commit(command);
+    const kinds = actions.map((action) =>
+      action.kind === "commit" ? action.command.kind : action.request.action.kind,
+    );
+    return kinds.length > 0 ? kinds.join(" ") : notDone.map(({ text }) => text).join("; ");
+  }
+
+  get lastNote(): string {
+    return this.world.state.history.at(-1)?.note ?? "";
+  }
+}
+
+const OBSTACLES: readonly (readonly [RegExp, (g: Growing) => void])[] = [
+  [/a backup is in progress/, (g) => Object.assign(g.view, { isBackingUp: true })],
+  [/paused: night/, (g) => g.world.commit({ kind: "setScheduler", paused: true, reason: "night", atMs: 1 })],
+  [/held by an operator/, (g) => g.world.commit({ kind: "holdShard", shardId: 1, untilMs: 1e9, reason: "", atMs: 1 })],
+  [/needs feature level 4/, (g) => Object.assign(g.world.state, { featureLevel: 3 })],
+  [/not healthy/, (g) => g.world.commit({ kind: "setDraining", hostId: "h2", draining: true, atMs: 1 })],
+  [/more than 5 s: accept that with --allow-pause/, (g) => Object.assign(g, { sizeBytes: 2_000 * MB })],
+  [/of free disk space/, (g) => Object.assign(g.load, { diskSizeBytes: 9 * MB, diskFreeBytes: MB / 2 })],
+  [
+    /of free heap.*max-old-space-size/,
+    (g) => Object.assign(g.load, { heapLimitBytes: 100 * MB, heapLiveBytes: 80 * MB }),
+  ],
+];
+
+test("a split waits for what excludes it, and the masters say what that is", () => {
+  for (const [reason, arrange] of OBSTACLES) {
+    const g = new Growing();
+    g.load = { diskSizeBytes: 1e12, diskFreeBytes: 1e12 };
+    arrange(g);
+    const { notDone } = plan(g.seen(), g.world.view().detector.effectiveMs, 1);
+    assert.match(notDone.find(({ text }) => text.startsWith("keyspace main is not split"))?.text ?? "", reason);
+  }
+});
+
+test("a long pause is announced, and is accepted on request", () => {
+  const g = new Growing();
+  Object.assign(g, { sizeBytes: 2_000 * MB, load: { diskSizeBytes: 1e12, diskFreeBytes: 1e12 } });
+  const keyspace = g.world.state.keyspaces.get("main") ?? assert.fail();
+  assert.match(forecastGrowth(g.seen(), keyspace, 3).against, /pause shard 1 for about \d+/);
+  g.want(true);
+  assert.equal(g.step(), "beginSplit");
+  assert.equal(g.world.state.splits.get(1)?.children[1]?.firstSlot, 5_461, "after a third, for three equal shards");
+});
+
+test("a shard that does not get rid of its messages is thawed after the abort is recorded, and the next split waits", () => {
+  const g = new Growing();
+  assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
+  g.split = { splitId: 2, phase: "draining" };
+  assert.deepEqual([g.step(4_000), g.step(6_000), g.step()], ["freeze", "finishOperation", "thaw"]);
+  assert.match(g.lastNote, /waited \d+ ms for its messages to reach the other shards/);
+  g.split = { splitId: 2, phase: "open" };
+  assert.equal(g.step(), "endSplit");
+  assert.match(g.step(), /the last split was aborted, and the next one waits/);
+  g.view = { wallClockMs: g.world.nowMs + 600_000 };
+  assert.equal(g.step(), "beginSplit");
+});
+
+test("a backup aborts a split that has frozen nothing, and a paused scheduler lets a frozen one go on", () => {
+  const early = new Growing();
+  early.step();
+  early.view = { isBackingUp: true };
+  assert.equal(early.step(), "finishOperation");
+  assert.match(early.lastNote, /a backup has begun/);
+
+  const late = new Growing();
+  late.step();
+  late.split = { splitId: 2, phase: "sealed" };
+  late.view = { isBackingUp: true };
+  late.world.commit({ kind: "setScheduler", paused: true, reason: "", atMs: 1 });
+  assert.equal(late.step(), "createChildren createChildren createChildren advanceOperation");
+});
+
+test("a shard that is frozen by a split that the masters have lost is thawed only if all its hosts report", () => {
+  const g = new Growing();
+  g.split = { splitId: 77, phase: "sealed" };
+  assert.equal(g.step(), "thaw");
+  const follower = [1, 2, 3].find((i) => g.world.view().image.leaderOf(1, () => true)?.hostId !== `h${i}`) ?? 0;
+  g.world.kill(follower);
+  g.world.run(g.world.config.timing.suspectMs + 1_000);
+  assert.match(g.step(), /frozen by split 77, which the masters do not know/);
+});

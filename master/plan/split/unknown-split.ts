@@ -1,0 +1,50 @@
+/**
+ * Splits that shard 0 does not know, because it was restored from an older backup. The shards then have the truth: a
+ * retired parent names its children, which the recovery of the masters has adopted as ordinary shards.
+ *
+ * Invariant: the parent of such a split is thawed only if none of its children can have taken a command.
+ */
+import type { SplitReport } from "../../../shared/types/control.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { membersOfShard, retirementOf, type ShardRecord, slotsByShard } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { commit } from "../repair/host-requests.js";
+import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
+import type { PlanView } from "../types.js";
+
+/** For a shard that reports to be retired. */
+export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): Outcome {
+  const { db, wallClockMs: atMs } = ctx.view;
+  const { splitId, children = [] } = report;
+  const what = `it was split into shards ${children.map((child) => child.shardId).join(" and ")}`;
+  if (!slotsByShard(db.keyspaces).has(shardId)) return waiting("", `${what}, and belongs to no keyspace`);
+  const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
+  if (missing !== undefined) return waiting("", `${what}: adopt shard ${missing.shardId} with drumline shard adopt`);
+  if (!ctx.mayPlan) return waiting("", `${what}, which the masters have not recorded yet`);
+  return acting(commit(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, what), "recording its split");
+}
+
+/** The children are made on the hosts of the parent, and a thaw is in a log before it is applied. */
+export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
+  const { image } = ctx.view;
+  const hostIds = [...membersOfShard(parent)].map(([, hostId]) => hostId);
+  const mayHaveThawed = (shardId: ShardId): boolean =>
+    image.replicasOf(shardId).some(({ info }) => {
+      if (shardId === parent.shardId || info?.split?.splitId !== splitId) return false;
+      return info.split.phase !== "born" || info.applied < (info.logEnd?.index ?? 0);
+    });
+  return (
+    ctx.mayPlan && hostIds.every((hostId) => ctx.fresh(hostId) && ![...image.shardsOn(hostId)].some(mayHaveThawed))
+  );
+}
+
+/** The parent of one of these shards, if only it knows their slots. */
+export function unknownParentOf({ db, image }: PlanView, shardIds: readonly ShardId[]) {
+  for (const { shardId, tombstone } of db.shards.values()) {
+    if (tombstone || retirementOf(db, shardId) !== undefined) continue;
+    const children = image.replicasOf(shardId).flatMap(({ info }) => info?.split?.children ?? []);
+    const child = children.find((one) => shardIds.includes(one.shardId));
+    if (child !== undefined) return { parent: shardId, child: child.shardId };
+  }
+  return undefined;
+}
