@@ -276,6 +276,13 @@ export class ValueWriter {
     return this;
   }
 
+  /** Bytes without a length. */
+  raw(value: Uint8Array): this {
+    this.#room(value.length);
+    this.#put(value);
+    return this;
+  }
+
   #put(value: Uint8Array): void {
     const { length } = value;
     const bytes = this.#bytes;

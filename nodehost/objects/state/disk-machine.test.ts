@@ -120,6 +120,24 @@ test("a snapshot from memory replaces a state on disk, and one that breaks off l
   assert.deepEqual(await contentOf(await opened(t, directory)), await contentOf(memory));
 });
 
+test("a snapshot that takes several transactions has the right totals, also after a crash and later entries", async (t) => {
+  const shards = new ObjectShards([Note]);
+  shards.away.add(2);
+  const update = t.mock.method(shards.machine(), "update");
+  for (let n = 0; n < 60; n++) await shards.call(`k${n % 50}`, "write", [`text ${n}`, 80]);
+  const log = update.mock.calls.flatMap((call) => call.arguments[0]);
+  const [memory, directory, crashed] = [new ObjectMachine(1, new Map(), { giveWay }), await tempDir(), await tempDir()];
+  memory.update(log.slice(0, -5));
+  const disk = await opened(t, directory);
+  // It breaks off while a transaction is under way.
+  await assert.rejects(disk.recoverFromSnapshot(snapshotOf(memory, 28), NEVER), /broke off/);
+  await disk.recoverFromSnapshot(snapshotOf(memory), NEVER);
+  cpSync(directory, crashed, { recursive: true });
+  const copy = await opened(t, crashed);
+  for (const machine of [memory, disk, copy]) await machine.update(log.slice(-5));
+  for (const machine of [disk, copy]) assert.deepEqual(await contentOf(machine), await contentOf(memory));
+});
+
 test("a record that is missing after a crash is found at the start, and a clean start reads none", async (t) => {
   const directory = await tempDir();
   const disk = await opened(t, directory);

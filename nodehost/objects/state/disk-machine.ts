@@ -9,13 +9,13 @@ import { isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
+import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
-import type { Tables } from "./shard-data.js";
 import type { MachineOptions } from "./snapshot.js";
 import { isRetired } from "./split.js";
-import { objectKind, ROW_KIND } from "./stored-object.js";
+import { hashOfObject, latin1Of, objectKind, ROW_KIND, readEncodedObject, type Stored } from "./stored-object.js";
 
 /** Changes are written when their memory reaches this, so that one transaction blocks this thread only briefly. */
 const WRITE_BYTES = 2 * 1024 * 1024;
@@ -30,7 +30,7 @@ export interface DiskOptions extends MachineOptions {
 
 interface Opened {
   readonly disk: DiskStore;
-  readonly tables: Tables;
+  readonly tables: { readonly objects: DiskTable<Stored>; readonly rows: DiskTable<string> };
   readonly mirror: DiskMirror;
 }
 
@@ -107,13 +107,13 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#sound().clear();
     const { disk, tables, mirror } = this.#openTables();
     this.#hasTables = true;
-    async function* paced(): SnapshotSource {
-      for await (const chunk of source) {
-        yield chunk;
-        if (disk.changedBytes >= WRITE_BYTES) await disk.write(false);
-      }
-    }
-    await this.recoverInto(tables, paced(), signal);
+    await this.recoverInto(tables, whileWriting(source, disk), signal, {
+      object: (r, _, content) => tables.objects.load(readEncodedObject(r, content), hashOfObject(content)),
+      row(r) {
+        const row = { prefix: r.text(), key: r.text(), value: r.blob() };
+        tables.rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));
+      },
+    });
     this.#mirror = mirror;
     await this.#write();
   }
@@ -162,5 +162,28 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
       mirror.update(this.smallParts());
     });
     this.#durableIndex = index;
+  }
+}
+
+/** Passes a snapshot on, and writes what its reader loads while it reads more. At the end all of that is in LMDB. */
+async function* whileWriting(source: SnapshotSource, disk: DiskStore): SnapshotSource {
+  let writing: Promise<void> | undefined;
+  try {
+    for await (const chunk of source) {
+      yield chunk;
+      // The changes of the write that is under way still count.
+      if (disk.changedBytes >= 2 * WRITE_BYTES) await writing;
+      if (writing !== undefined || disk.changedBytes < WRITE_BYTES) continue;
+      writing = disk.write(false).then(() => {
+        writing = undefined;
+      });
+      // It is awaited later.
+      writing.catch(() => {});
+    }
+    await writing;
+    await disk.write(false);
+  } finally {
+    // Only one write may run at a time, also after a restore that has failed.
+    await writing?.catch(() => {});
   }
 }

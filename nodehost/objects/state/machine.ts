@@ -59,6 +59,7 @@ import {
   readSnapshot,
   type SmallParts,
   type SnapshotHead,
+  type SnapshotParts,
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
@@ -477,8 +478,13 @@ export abstract class ShardMachine {
     }
   }
 
-  /** Replaces the state by that of a snapshot, whose objects and rows are added to `tables`. */
-  protected async recoverInto(tables: Tables, source: SnapshotSource, signal: AbortSignal): Promise<void> {
+  /** Replaces the state by that of a snapshot, whose objects and rows are added to `tables`, perhaps by `loaders`. */
+  protected async recoverInto(
+    tables: Tables,
+    source: SnapshotSource,
+    signal: AbortSignal,
+    loaders?: Pick<SnapshotParts, "object" | "row">,
+  ): Promise<void> {
     this.clear();
     const head = await readSnapshot(source, signal, {
       object: (r) => {
@@ -493,6 +499,7 @@ export abstract class ShardMachine {
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSentFrame(r)),
       givenUp: (r) => this.#givenUp.restore(r),
+      ...loaders,
     });
     // A disk may still have the tables of a shard that was retired just before a crash.
     this.#restore(head, isRetired(head) ? memoryTables(this.#options.giveWay) : tables);

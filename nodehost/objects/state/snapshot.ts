@@ -104,11 +104,15 @@ export async function writeSnapshot(
     }
   };
   await frames([view], writeHead);
-  await frames(view.objects, (to, { value }) => writeObject(to, value));
+  const [objects, rows] = [view.objects.encoded?.(), view.rows.encoded?.()];
+  if (objects === undefined) await frames(view.objects, (to, { value }) => writeObject(to, value));
+  else await frames(objects, (to, { prefix, key, value }) => to.text(prefix).text(key).raw(value));
   await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
-  await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(bytesOfRow(value)));
+  if (rows === undefined)
+    await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(bytesOfRow(value)));
+  else await frames(rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(value));
   await frames(view.givenUp, writeGivenUp);
   await flush();
 }
@@ -168,9 +172,10 @@ export function readRow(r: ValueReader): Entry<string> {
   return { prefix: r.text(), key: r.text(), value: r.latin1() };
 }
 
-export type SnapshotParts = Readonly<
-  Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", (reader: ValueReader, version: number) => void>
->;
+/** `r` reads `content`, which stays valid. */
+type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
+
+export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
@@ -185,8 +190,9 @@ export async function readSnapshot(
       version = versionOf(head);
     },
     onFrame: (section, bytes, start, end) => {
-      const r = new ValueReader(bytes.subarray(start, end));
-      readers[section](r, version);
+      const content = bytes.subarray(start, end);
+      const r = new ValueReader(content);
+      readers[section](r, version, content);
       r.end();
     },
   });

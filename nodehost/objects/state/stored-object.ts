@@ -10,7 +10,7 @@ import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { heapSizeOf } from "../table/heap-size.js";
-import type { ValueKind } from "../table/port.js";
+import type { Entry, ValueKind } from "../table/port.js";
 
 /** One object at one revision. Never changed, apart from the cached hash. */
 export interface Stored {
@@ -87,6 +87,20 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return readBody(r, shared(r.text()), r.text());
 }
 
+/** Like `readObject`, for a table that keeps bodies. It passes over the state. `r` reads `content`. */
+export function readEncodedObject(r: ValueReader, content: Uint8Array): Entry<Uint8Array> {
+  const entry = { prefix: r.text(), key: r.text(), value: content.subarray(r.offset) };
+  for (let numbers = 3; numbers > 0; numbers--) r.varint();
+  r.skipValue();
+  if (!r.isAtEnd) readRefs(r);
+  return entry;
+}
+
+/** Takes the bytes of `writeObject`. */
+export function hashOfObject(content: Uint8Array): number {
+  return mix32(crc32(content));
+}
+
 function readBody(r: ValueReader, type: string, key: string): Stored {
   const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
   const state = readTree(r);
@@ -109,7 +123,7 @@ export function objectKind(): ValueKind<Stored> {
   const w = new ValueWriter();
   const names = new Set<string>();
   return {
-    hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
+    hash: (_type, _key, stored) => (stored.hash ??= hashOfObject(writeObject(w.begin("state"), stored).since(0))),
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),

@@ -10,7 +10,7 @@ import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import type { Entry, Table, TableView, ValueKind } from "./port.js";
-import { nameOf, partsOf, type Records } from "./records.js";
+import { nameOf, partsOf, type Records, type StoredRecord } from "./records.js";
 import type { CachedSlot, SlotCache } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
@@ -85,6 +85,8 @@ export class DiskTable<Value> implements Table<Value> {
   readonly #kind: ValueKind<Value>;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #changed = new Set<Slot<Value>>();
+  /** What `load` has got, until it is durable. */
+  readonly #loaded: StoredRecord[] = [];
   #changedBytes = 0;
   #sum: number;
 
@@ -114,6 +116,17 @@ export class DiskTable<Value> implements Table<Value> {
     slot.prefix.added.add(key);
     slot.isAdded = true;
     return true;
+  }
+
+  /**
+   * Adds a key that the table lacks, without decoding its value or giving it a slot. Nothing may read or change the table
+   * until the next `write` is durable. The bytes must stay as they are.
+   */
+  load({ prefix, key, value: body }: Entry<Uint8Array>, hash: number): void {
+    this.#loaded.push({ name: nameOf(this.#place.number, prefix, key), hash, body });
+    this.#prefix(prefix).count += 1;
+    this.#sum = (this.#sum + hash) | 0;
+    this.#changedBytes += CHANGE_BYTES + key.length + body.length;
   }
 
   delete(prefix: string, key: string): boolean {
@@ -156,25 +169,30 @@ export class DiskTable<Value> implements Table<Value> {
     }
     const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
     const transaction = records.beginRead();
-    function* entries(): Generator<Entry<Value>> {
+    function* entries<As>(
+      ofStored: (prefix: string, key: string, body: Uint8Array) => As,
+      ofChanged: (value: Value) => As,
+    ): Generator<Entry<As>> {
+      let count = 0;
       for (const { name, body } of records.all(number, transaction)) {
         const { prefix, key } = partsOf(name);
-        if (changed.get(prefix)?.has(key) !== true) yield { prefix, key, value: kind.decode(prefix, key, body) };
+        if (changed.get(prefix)?.has(key) === true) continue;
+        count += 1;
+        yield { prefix, key, value: ofStored(prefix, key, body) };
       }
       for (const [prefix, values] of changed) {
-        for (const [key, value] of values) if (value !== undefined) yield { prefix, key, value };
+        for (const [key, value] of values) {
+          if (value === undefined) continue;
+          count += 1;
+          yield { prefix, key, value: ofChanged(value) };
+        }
       }
+      if (count !== length) throw records.damaged(`found ${count} records, expected ${length}`);
     }
     return {
       length,
-      *[Symbol.iterator]() {
-        let count = 0;
-        for (const entry of entries()) {
-          count += 1;
-          yield entry;
-        }
-        if (count !== length) throw records.damaged(`found ${count} records, expected ${length}`);
-      },
+      [Symbol.iterator]: () => entries(kind.decode, (value) => value),
+      encoded: () => entries((_prefix, _key, body) => body, kind.encode),
       close: () => transaction.done(),
     };
   }
@@ -198,6 +216,8 @@ export class DiskTable<Value> implements Table<Value> {
   write(): () => void {
     const { number, records, cache } = this.#place;
     const bytes = this.#changedBytes;
+    const loaded = this.#loaded.length;
+    for (const record of this.#loaded) records.write(record.name, record);
     const written = Array.from(this.#changed, (slot) => {
       const { prefix, key, value, hash } = slot;
       const body = value === undefined ? undefined : this.#kind.encode(value);
@@ -207,6 +227,7 @@ export class DiskTable<Value> implements Table<Value> {
     });
     return () => {
       this.#changedBytes -= bytes;
+      this.#loaded.splice(0, loaded);
       for (const { gaps } of this.#prefixes.values()) gaps.clear();
       for (const { slot, value } of written) {
         if (slot.value !== value) {

@@ -16,6 +16,8 @@ export interface Entry<Value> {
 /** All entries of a table at one moment, in any order. */
 export interface TableView<Value> extends Iterable<Entry<Value>> {
   readonly length: number;
+  /** The same entries as `encode` gives them. Only a table that stores them like this has it. */
+  encoded?(): Iterable<Entry<Uint8Array>>;
   /** Must be called once. */
   close(): void;
 }

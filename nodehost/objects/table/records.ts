@@ -25,7 +25,7 @@ const HIGHEST = 0xff;
 export interface StoredRecord {
   readonly name: Buffer;
   readonly hash: number;
-  readonly body: Buffer;
+  readonly body: Uint8Array;
 }
 
 export function nameOf(table: number, prefix: string, key: string): Buffer {
