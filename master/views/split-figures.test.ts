@@ -1,0 +1,23 @@
+/** The figures on which the alerts about splits are based. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { specOf, World } from "../../test/planner/planner-world.js";
+import { type Growth, growthOf } from "../db/index.js";
+import { splitFigures } from "./split-figures.js";
+
+test("a split is open until its shard runs again, and failures count while the keyspace should grow", () => {
+  const world = World.ready(3);
+  const { state, nowMs } = world;
+  world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: nowMs });
+  for (const [at, stage] of (["done", "undone", "aborted", "preparing"] as const).entries()) {
+    const times = { pauseMaxMs: 1, begunAtMs: nowMs - 1_000 * (4 - at), changedAtMs: nowMs };
+    state.splits.set(at + 1, { shardId: at + 1, splitId: at + 1, keyspace: "", stage, children: [], ...times });
+  }
+  const keyspace = state.keyspaces.get("main") ?? assert.fail();
+  const figures = (wanted: Growth["wanted"]) => {
+    state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted, failures: 3 } });
+    return splitFigures(world.view());
+  };
+  assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, retired: 1 });
+  assert.deepEqual([figures(3).failures, figures(2).failures], [3, 0]);
+});
