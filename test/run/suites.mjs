@@ -147,6 +147,7 @@ const FIRST = [
   "test/e2e/quorum-loss.long.test.ts",
   "test/e2e/releases.long.test.ts",
   "test/e2e/shop.long.test.ts",
+  "test/e2e/splits.long.test.ts",
   "test/e2e/upgrade-objects.long.test.ts",
   "test/mutants/sample.long.test.ts",
   "test/neighbours/",
