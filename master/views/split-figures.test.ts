@@ -9,8 +9,9 @@ test("a split is open until its shard runs again, and failures count while the k
   const world = World.ready(3);
   const { state, nowMs } = world;
   world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: nowMs });
+  assert.ok(world.runUntil(() => state.shards.size === 2, 20_000));
   for (const [at, stage] of (["done", "undone", "aborted", "preparing"] as const).entries()) {
-    const times = { pauseMaxMs: 1, begunAtMs: nowMs - 1_000 * (4 - at), changedAtMs: nowMs };
+    const times = { pauseMaxMs: 1, begunAtMs: world.nowMs - 1_000 * (4 - at), changedAtMs: nowMs };
     state.splits.set(at + 1, { shardId: at + 1, splitId: at + 1, keyspace: "", stage, children: [], ...times });
   }
   const keyspace = state.keyspaces.get("main") ?? assert.fail();
