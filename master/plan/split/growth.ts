@@ -114,10 +114,10 @@ function nextSplit(
   });
   const { retryMs, retryMaxMs } = ctx.view.config;
   const sinceMs = ctx.view.wallClockMs - failedAtMs;
-  if (failures > 0 && sinceMs >= 0 && sinceMs < backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1)) {
-    return waits(
-      `${failures === 1 ? "the last split was" : `the last ${failures} splits were`} aborted, and the next one waits`,
-    );
+  const waitMs = failures === 0 ? 0 : backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1);
+  if (sinceMs >= 0 && sinceMs < waitMs) {
+    const last = failures === 1 ? "the last split was" : `the last ${failures} splits were`;
+    return waits(`${last} aborted, and the next one waits for ${secondsText(waitMs)} after that`);
   }
   let why = "";
   for (const wish of wishes.slice(0, WISHES_MAX)) {
