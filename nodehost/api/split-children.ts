@@ -16,7 +16,7 @@ import type { Parts } from "./parts.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** What the objects of a host give to a split. */
+/** Lets a host read the phase of a split, and make the snapshots of its children. */
 export interface SplitObjects {
   /** Undefined unless a replica of objects runs here. `sealedIndex` is where the children begin. */
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;

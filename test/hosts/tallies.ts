@@ -6,7 +6,7 @@ import { type CommandContext, collection, defineObject } from "../../nodehost/ob
 
 export const CALLER = "alice";
 export const GROUPS = 3;
-/** So many rows are removed in the background. */
+/** Enough rows that `clear` removes them in the background. */
 const SCRAP_ROWS = 40;
 
 export type Row =

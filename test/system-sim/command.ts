@@ -1,4 +1,4 @@
-/** What the command lines of the system simulator share. */
+/** The shared part of the system simulator's command lines. */
 import { type ClusterSimulator, clusterMain } from "../kit/seeds/cluster-command.js";
 import type { ClusterRun, ClusterSpec } from "../kit/seeds/cluster-shrink.js";
 import { FAULTS, type SystemOptions } from "./options.js";

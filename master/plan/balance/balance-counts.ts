@@ -1,4 +1,4 @@
-/** What balancing counts. Retired shards hold nothing and do no work, so they are neither counted nor moved. */
+/** The counts and tolerances of balancing. Retired shards do no work, so they are neither counted nor moved. */
 import type { HostId } from "../../../shared/types/ids.js";
 import { type MasterView, membersOfShard, retirementOf } from "../../db/index.js";
 import type { PlanView } from "../types.js";

@@ -71,7 +71,7 @@ export interface GrowthForecast {
   readonly against: string;
 }
 
-/** What happens if the keyspace is to have so many shards. */
+/** Describes the splits and the longest pause that `wanted` would cause. */
 export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;

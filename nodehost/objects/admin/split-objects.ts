@@ -1,4 +1,4 @@
-/** What the host needs of its objects to report splits to the masters, and to make the children of one. */
+/** Lets the host report the splits of its object shards to the masters, and make their children. */
 import type { Timers } from "../../../shared/env/env.js";
 import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";

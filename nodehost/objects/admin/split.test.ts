@@ -1,4 +1,4 @@
-/** What the children of a split inherit, and how their snapshots are made. */
+/** Tests the state that the children of a split inherit, and the making of their snapshots. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";

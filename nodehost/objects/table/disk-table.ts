@@ -85,7 +85,7 @@ export class DiskTable<Value> implements Table<Value> {
   readonly #kind: ValueKind<Value>;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #changed = new Set<Slot<Value>>();
-  /** What `load` has got, until it is durable. */
+  /** The records from `load` that are not durable yet. */
   readonly #loaded: StoredRecord[] = [];
   #changedBytes = 0;
   #sum: number;
