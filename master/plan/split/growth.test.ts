@@ -119,12 +119,11 @@ test("a shard that does not get rid of its messages is thawed after the abort is
   assert.equal(g.step(), "beginSplit");
 });
 
-test("a backup aborts a split that has frozen nothing, and a paused scheduler lets a frozen one go on", () => {
+test("a split that has begun goes on during a backup, which waits for it, and while the scheduler is paused", () => {
   const early = new Growing();
   early.step();
   early.view = { isBackingUp: true };
-  assert.equal(early.step(), "finishOperation");
-  assert.match(early.lastNote, /a backup has begun/);
+  assert.equal(early.step(), "freeze");
 
   const late = new Growing();
   late.step();

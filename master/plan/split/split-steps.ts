@@ -101,12 +101,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
 }
 
-function whyAbort(
-  { ctx, split, operation }: Running,
-  facts: ShardFacts | undefined,
-  { actions }: Outcome,
-): string | undefined {
-  const { shardId, splitId } = split;
+function whyAbort({ ctx, split }: Running, facts: ShardFacts | undefined, { actions }: Outcome): string | undefined {
   const unfit = facts?.members.find(({ lost }) => lost);
   if (unfit !== undefined)
     return `replica ${unfit.replicaId} on ${unfit.hostId} is ${unfit.condition}, and its repair comes first`;
@@ -115,10 +110,6 @@ function whyAbort(
     missingReplicas(ctx, split).some(({ place, votes }) => votes && place.hostId === hostId);
   const silent = facts?.members.find(isSilent);
   if (silent !== undefined) return `replica ${silent.replicaId} on ${silent.hostId} does not answer`;
-  // A backup waits for the splits that it knows. It may have missed one that has frozen nothing yet.
-  const isFrozen =
-    operation.step > 0 || (["draining", "sealed"] as const).some((p) => hasReported(ctx, shardId, splitId, p));
-  if (ctx.view.isBackingUp === true && !isFrozen) return "a backup has begun";
   const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
   return refusal?.code === "DL_ERR_INVALID_OPERATION" ? refusal.detail : undefined;
 }
