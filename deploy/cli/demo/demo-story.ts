@@ -313,9 +313,20 @@ export class DemoStory {
       problem: (text) => this.#view.problem(text),
     });
     this.#view.done();
-    const shardsAtStrength = (await this.#strength()).filter((state) => typeof state !== "string").length;
+    const shardsAtStrength = await this.#countAtStrength();
     const { lost: lostWrites, double: doubleWrites, unknownApplied } = check;
     return { lostWrites, doubleWrites, unknownApplied, shardsAtStrength, replicasEqual: equal };
+  }
+
+  /** Balancing fills the restarted host meanwhile, and a shard has an extra member for as long as its move takes. */
+  async #countAtStrength(): Promise<number> {
+    const seen = new Set<number>();
+    const hasSeenAll = async (): Promise<boolean> => {
+      for (const [at, state] of (await this.#strength()).entries()) if (typeof state !== "string") seen.add(at);
+      return seen.size === this.#shardIds.length;
+    };
+    await this.#soft("every shard is at strength", hasSeenAll, { sinceMs: 0, limitMs: 20_000 });
+    return seen.size;
   }
 
   #mark(name: string): number {
@@ -341,12 +352,9 @@ export class DemoStory {
   }
 
   async #replicaAddresses(shardId: number): Promise<string[]> {
-    return await this.#limit.until(`shard ${shardId} at strength`, async () => {
-      const infos = await this.#views.infos(this.#hostAddresses());
-      const placed = votersAtStrength(shardId, this.#options.voters, infos);
-      if (typeof placed === "string") throw new Error(placed);
-      return placed.map((one) => one.address);
-    });
+    const placed = votersAtStrength(shardId, this.#options.voters, await this.#views.infos(this.#hostAddresses()));
+    if (typeof placed === "string") throw new Error(placed);
+    return placed.map((one) => one.address);
   }
 
   /** Shards of which the host runs or stores a replica that is not a member. */

@@ -1,9 +1,14 @@
-/** Tests when a shard counts as complete, with every possible defect in the hosts' reports. */
+/** Tests when a shard counts as complete, with every possible defect in the hosts' reports, and how it is read. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvAnswer } from "../../../nodehost/apps/kv/kv-codec.js";
+import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { votersAtStrength } from "./demo-verify.js";
+import { Limit } from "../local/wait.js";
+import { checkWrites, type HostViews, votersAtStrength } from "./demo-verify.js";
+import { keyOf, ShardLedger } from "./demo-writer.js";
 
 interface World {
   readonly voters?: readonly number[];
@@ -61,4 +66,26 @@ test("a replica with the right id on another host is not the member", () => {
   const [a, b, c] = infos({});
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
   assert.match(String(votersAtStrength(1, 3, [a, b, { ...c, hostId: "elsewhere" }])), /voter 3 does not run/);
+});
+
+test("the check of writes follows a replica that is moved while it reads", async () => {
+  const ledger = new ShardLedger(1, 0);
+  ledger.settle(1, { kind: "acked", by: "api1" }, 1);
+  ledger.settle(2, { kind: "acked", by: "api1" }, 2);
+  let places = ["api1", "api2"];
+  const client = (address: string) => ({
+    address,
+    async read(_shardId: number, query: Uint8Array) {
+      if (address === "api2") {
+        places = ["api1", "api3"];
+        throw new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
+      }
+      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: kvBytes(keyOf(1)) }));
+      return isFirst ? encodeKvAnswer({ found: true, bytes: kvBytes("1,") }) : undefined;
+    },
+  });
+  const limit = new Limit(5_000, new AbortController().signal);
+  const check = await checkWrites([ledger], { client } as unknown as HostViews, { limit, addressesOf: () => places });
+  assert.deepEqual([check.lost, check.unwitnessed], [1, 0]);
+  assert.match(check.findings.join("\n"), /value 2 .* through api1\n.*value 2 .* through api3$/);
 });

@@ -14,7 +14,7 @@ import { KEYS, type ShardLedger } from "./demo-writer.js";
 
 const READ_TIMEOUT_MS = 5_000;
 const READS_AT_ONCE = 16;
-const READ_LIMIT_MS = 20_000;
+const READ_LIMIT_MS = 60_000;
 
 /** Reports of all live hosts, requested concurrently. */
 export class HostViews {
@@ -83,11 +83,14 @@ export async function checkWrites(
 ): Promise<WriteCheck> {
   const checks: WriteCheck[] = [];
   for (const ledger of ledgers) {
-    const addresses = await where.addressesOf(ledger.shardId);
-    const reads = await Promise.all(
-      addresses.map((address) => readShard(views.client(address), ledger.shardId, where.limit)),
-    );
-    checks.push(checkShard(ledger, reads));
+    const { shardId } = ledger;
+    // The masters may move a replica at any time, so each attempt asks anew where they are.
+    const read = async (): Promise<HostRead[]> => {
+      const addresses = await where.addressesOf(shardId);
+      return await Promise.all(addresses.map((address) => readShard(views.client(address), shardId)));
+    };
+    const what = `linearizable reads of shard ${shardId} through each replica`;
+    checks.push(checkShard(ledger, await where.limit.until(what, read, { limitMs: READ_LIMIT_MS })));
   }
   return sumChecks(checks);
 }
@@ -99,33 +102,23 @@ export interface Where {
 }
 
 /** Reads all keys of one shard linearizably, through one host. */
-async function readShard(host: HostClient, shardId: number, limit: Limit): Promise<HostRead> {
+async function readShard(host: HostClient, shardId: number): Promise<HostRead> {
   const values = new Map<string, readonly number[]>();
   const keys = Array.from({ length: KEYS }, (_, i) => `k${i}`);
   const next = keys.values();
   const worker = async (): Promise<void> => {
-    for (const key of next) values.set(key, await readKey(host, { shardId, key, limit }));
+    for (const key of next) values.set(key, await readKey(host, shardId, key));
   };
   await Promise.all(Array.from({ length: READS_AT_ONCE }, worker));
   return { address: host.address, values };
 }
 
-interface KeyRead {
-  readonly shardId: number;
-  readonly key: string;
-  readonly limit: Limit;
-}
-
-async function readKey(host: HostClient, { shardId, key, limit }: KeyRead): Promise<number[]> {
+async function readKey(host: HostClient, shardId: number, key: string): Promise<number[]> {
   const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
-  const probe = async (): Promise<number[]> => {
-    const answer = await host.read(shardId, query, { timeoutMs: READ_TIMEOUT_MS });
-    if (answer === undefined) return [];
-    const { found, bytes } = decodeKvAnswer(answer);
-    return found ? parseValues(Buffer.from(bytes).toString("utf8")) : [];
-  };
-  const what = `linearizable read of shard ${shardId} through ${host.address}`;
-  return await limit.until(what, probe, { limitMs: READ_LIMIT_MS });
+  const answer = await host.read(shardId, query, { timeoutMs: READ_TIMEOUT_MS });
+  if (answer === undefined) return [];
+  const { found, bytes } = decodeKvAnswer(answer);
+  return found ? parseValues(Buffer.from(bytes).toString("utf8")) : [];
 }
 
 /**
