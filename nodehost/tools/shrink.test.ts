@@ -8,11 +8,15 @@ import { KvMachine } from "../apps/kv/kv.js";
 import type { App, ConcurrentStateMachine, SmEntry } from "../index.js";
 import { shrinkToSurvivors } from "./index.js";
 
-async function lossOfQuorum(cluster: Hosts, snapshotEntries = 0): Promise<void> {
-  await cluster.startKv(3, { snapshotEntries, compactionOverhead: 0 });
-  for (let i = 0; i < 10; i++) await cluster.put(0, `key-${i}`, `value-${i}`);
-  // Wait until the survivor has everything that was acknowledged.
-  await cluster.get(1, "key-9");
+/** Automatic snapshots are off, because a host refuses a request for a snapshot while it saves another. */
+async function lossOfQuorum(cluster: Hosts, { survivor = 1, hasSnapshot = false } = {}): Promise<void> {
+  await cluster.startKv(3, { snapshotEntries: 0, compactionOverhead: 0 });
+  for (let i = 0; i < 10; i++) {
+    await cluster.put(0, `key-${i}`, `value-${i}`);
+    // Wait until the survivor has everything that was acknowledged.
+    await cluster.get(survivor, `key-${i}`);
+    if (hasSnapshot && i === 7) await cluster.host(survivor).syncRequestSnapshot(SHARD);
+  }
   await cluster.close();
 }
 
@@ -136,7 +140,7 @@ test("a new member that is slow to apply earlier entries is not treated as an ol
 
 test("a survivor with a snapshot: the forced membership persists across restarts and snapshots", async (t) => {
   const cluster = await Hosts.open(t, 3);
-  await lossOfQuorum(cluster, 4);
+  await lossOfQuorum(cluster, { survivor: 2, hasSnapshot: true });
   await shrinkToSurvivors({ dataDir: cluster.dataDir(2), shardId: SHARD, target: "127.0.0.1:1" });
   for (let round = 0; round < 3; round++) {
     const host = await cluster.openHost(2);

@@ -10,6 +10,8 @@ import { inspect } from "node:util";
 
 /** Output kept per file; shown only if a test in the file fails. */
 const OUTPUT_CHARS_MAX = 32_768;
+/** The summary has the beginning of each error, for a reader who gets only the end of a long log. */
+const SUMMARY_CHARS_MAX = 500;
 
 // biome-ignore lint/style/noDefaultExport: node:test takes a reporter's default export
 export default async function* report(source) {
@@ -61,8 +63,9 @@ function* failed(data, counts, output) {
   if (error?.failureType === "subtestsFailed") return; // the subtest was reported
   const title = `${shown(data)}: ${isFile(data) ? "the file itself" : data.name}`;
   counts.failed += 1;
-  counts.failures.push(title);
-  yield `FAIL ${title}\n${indent(inSources(inspect(error?.cause ?? error, { depth: 6 })))}\n`;
+  const cause = inSources(inspect(error?.cause ?? error, { depth: 6 }));
+  counts.failures.push(`${title}: ${cause.replace(/\s+/g, " ").slice(0, SUMMARY_CHARS_MAX)}`);
+  yield `FAIL ${title}\n${indent(cause)}\n`;
   const printed = output.get(data.file);
   if (printed === undefined) return;
   output.delete(data.file);
