@@ -7,9 +7,6 @@ export type { ConnectOptions, ObjectClient } from "../shared/client/objects/inde
 export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
-export type { Attachment, WebServer } from "../shared/gateway/attach.js";
-export type { PageStats } from "../shared/gateway/monitor.js";
-export type { AttachOptions, Login, PageLimits } from "../shared/gateway/options.js";
 export {
   type Collection,
   type CollectionDefinition,
@@ -62,6 +59,9 @@ export { GiveUp, RetryAfter } from "../shared/objects/retry.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
 export type { ObjectStorage } from "../shared/types/storage.js";
+export type { Attachment, WebServer } from "../shared/web/gateway/attach.js";
+export type { PageStats } from "../shared/web/gateway/monitor.js";
+export type { AttachOptions, Login, PageLimits } from "../shared/web/gateway/options.js";
 export { isObjectApp, type ObjectAppOptions, objectApp } from "./objects/app.js";
 export type { ObjectCallsOptions } from "./objects/host.js";
 export type { ServeObjectsOptions } from "./objects/http/gateway.js";

@@ -1,7 +1,7 @@
 /**
  * Answers the two reads of `follow`, a page of rows and the end of a collection, to those whom `authorize` allows.
  *
- * Invariant: a web server reads a page once for many users (shared/gateway/feeds.ts). If the state decides who may
+ * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
  * follow, it learns with each page who of them must not get it. A web server that would not ask gets no shared stream.
  */
 import { invalid } from "../../shared/codec/arguments.js";

@@ -16,8 +16,6 @@ import type { ImportCounts, ImportOptions } from "../../shared/client/objects/tr
 import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { type Attachment, attach, type WebServer } from "../../shared/gateway/attach.js";
-import type { AttachOptions } from "../../shared/gateway/options.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
@@ -40,6 +38,8 @@ import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import { checkKeysOptions, type OnSlip, Slips, splitCaller } from "../../shared/objects/slips.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
+import type { AttachOptions } from "../../shared/web/gateway/options.js";
 import { runOnHost, statusOf } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";

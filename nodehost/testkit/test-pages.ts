@@ -1,10 +1,10 @@
 /** Connects the pages of `TestObjects.attach` to its replica, with the demands that a host makes of a page's call. */
 import { follower } from "../../shared/client/objects/data-calls.js";
-import type { BrowserRoute } from "../../shared/gateway/route.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { BrowserRoute } from "../../shared/web/gateway/route.js";
 
 interface Shard {
   time(): number;

@@ -28,7 +28,7 @@ export interface OldBuild {
   objects(): Promise<typeof import("../../nodehost/objects.js")>;
   /** From 0.3 on, as is the next one. */
   server(): Promise<typeof import("../../deploy/server/index.js")>;
-  browser(): Promise<typeof import("../../shared/browser/index.js")>;
+  browser(): Promise<typeof import("../../shared/web/browser/index.js")>;
   /** Its masters and their gRPC API. */
   masters(): Promise<typeof import("../../master/loop/index.js")>;
   admin(): Promise<typeof import("../../master/api/index.js")>;

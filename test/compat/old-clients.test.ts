@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import * as server from "../../deploy/server/index.js";
 import * as objects from "../../nodehost/objects.js";
-import * as browser from "../../shared/browser/index.js";
+import * as browser from "../../shared/web/browser/index.js";
 import { all } from "../kit/data-model.js";
 import { socketsOf, userOf, webServer } from "../kit/pages.js";
 import { tempDir } from "../kit/temp.js";

@@ -1,7 +1,7 @@
 /** The page of react.long.test.ts. It runs on the server and in the browser, and throws if it shows a wrong room. */
 import { createElement as h, StrictMode, useEffect, useState } from "react";
-import { connect } from "../../shared/browser/index.js";
-import { useConnection, useFollow, useWatch } from "../../shared/react/index.js";
+import { connect } from "../../shared/web/browser/index.js";
+import { useConnection, useFollow, useWatch } from "../../shared/web/react/index.js";
 import type { Room } from "./react-room.js";
 
 const drumline = connect(async () => `/objects?token=${await (await fetch("/token")).text()}`, { timeoutMs: 240_000 });

@@ -4,9 +4,9 @@ import { createServer, type IncomingMessage, type Server } from "node:http";
 import type { AddressInfo, Server as NetServer } from "node:net";
 import type { TestContext } from "node:test";
 import { type ClientOptions, WebSocket } from "ws";
-import { type BrowserClient, type BrowserOptions, connect, type SocketClass } from "../../shared/browser/index.js";
-import { PROTOCOL, type Reply, TIMEOUT_MAX_MS } from "../../shared/browser/protocol.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
+import { type BrowserClient, type BrowserOptions, connect, type SocketClass } from "../../shared/web/browser/index.js";
+import { PROTOCOL, type Reply, TIMEOUT_MAX_MS } from "../../shared/web/browser/protocol.js";
 import { eventually } from "./wait.js";
 
 export function userOf({ headers }: IncomingMessage): string | undefined {

@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.js";
 
 const ON_HOSTS = { unseen: "no simulated type has rights in its state", tests: ["nodehost/objects/rights.test.ts"] };
-const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/gateway/rights.test.ts"] };
+const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.test.ts"] };
 
 export const RIGHTS: readonly Mutant[] = [
   {
@@ -31,7 +31,7 @@ export const RIGHTS: readonly Mutant[] = [
   },
   {
     id: "removed-reader-stays-in-feed",
-    file: "shared/gateway/feeds.ts",
+    file: "shared/web/gateway/feeds.ts",
     find: "new Set(refused)",
     replace: "new Set()",
     invariant: "a removed member gets the rows of a shared stream",

@@ -22,16 +22,14 @@ import { Failure, listFiles, root } from "../../deploy/build/build.mjs";
 
 /** What a developer waits for, apart from `NOT_QUICK`. It must take less than two minutes on two cores. */
 const QUICK = [
-  "shared/browser/",
   "shared/client/",
   "shared/codec/",
   "shared/config/",
   "shared/env/",
-  "shared/gateway/",
   "shared/objects/",
   "shared/raft/",
-  "shared/react/",
   "shared/registry/",
+  "shared/web/",
   "nodehost/objects/",
   "nodehost/raft/",
   "nodehost/testkit/test-objects.test.ts",
@@ -55,7 +53,7 @@ const NOT_QUICK = [
   "shared/client/masters/master-client.test.ts",
   "shared/client/objects/page-route.test.ts",
   "shared/client/shards/find-shards.test.ts",
-  "shared/gateway/limits.test.ts",
+  "shared/web/gateway/limits.test.ts",
   "nodehost/objects/admin/",
   "nodehost/objects/data-model.test.ts",
   "nodehost/objects/effects/outside-world.test.ts",
@@ -121,8 +119,8 @@ const NODE_DEPENDENT = [
   "deploy/server/http-server.test.ts",
   "nodehost/objects/http/gateway.test.ts",
   "nodehost/transport/",
-  "shared/browser/",
-  "shared/gateway/attach.test.ts",
+  "shared/web/browser/",
+  "shared/web/gateway/attach.test.ts",
   "shared/tls/",
   // libuv and native modules
   "shared/env/",

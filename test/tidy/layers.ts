@@ -90,10 +90,10 @@ export const LAYERS: readonly Layer[] = [
     may: ["shared/"],
     packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto"],
   },
-  { folder: "shared/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
+  { folder: "shared/web/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
   {
     // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
-    folder: "shared/browser/",
+    folder: "shared/web/browser/",
     may: [
       "shared/codec/arguments.ts",
       "shared/errors.ts",
@@ -106,8 +106,13 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     // Runs in browsers, too. The files of objects give only types.
-    folder: "shared/react/",
-    may: ["shared/browser/", "shared/codec/arguments.ts", "shared/objects/definition.ts", "shared/objects/follow.ts"],
+    folder: "shared/web/react/",
+    may: [
+      "shared/web/browser/",
+      "shared/codec/arguments.ts",
+      "shared/objects/definition.ts",
+      "shared/objects/follow.ts",
+    ],
     packages: ["react"],
   },
   { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
@@ -224,7 +229,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
-  ws: /^shared\/gateway\/(connection|gate)\.ts$/,
+  ws: /^shared\/web\/gateway\/(connection|gate)\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

@@ -154,7 +154,7 @@ const REAL_TIME = new Map([
 
 test("only the Env uses time, timers and randomness", () => {
   const banned = /\bDate\.now\b|\bnew Date\b|\bperformance\.now\b|\bset(Timeout|Interval)\b|\bMath\.random\b/;
-  const free = (path: string) => REAL_TIME.has(path) || /^(deploy\/cli|shared\/(browser|react))\//.test(path);
+  const free = (path: string) => REAL_TIME.has(path) || /^(deploy\/cli|shared\/web\/(browser|react))\//.test(path);
   none(
     product.filter((path) => !free(path)).flatMap((path) => findLines(path, codeOnly(read(path)), banned, "use Env")),
   );

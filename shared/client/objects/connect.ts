@@ -9,8 +9,6 @@ import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
-import { type Attachment, attach, type WebServer } from "../../gateway/attach.js";
-import type { AttachOptions } from "../../gateway/options.js";
 import {
   checkKey,
   isObjectDefinition,
@@ -28,6 +26,8 @@ import type { ObjectAnswer } from "../../objects/port.js";
 import { checkKeysOptions, type OnSlip, Slips } from "../../objects/slips.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
+import { type Attachment, attach, type WebServer } from "../../web/gateway/attach.js";
+import type { AttachOptions } from "../../web/gateway/options.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";

@@ -1,6 +1,5 @@
 /** The interface of a client of objects. `connect` and `open` return one, and `TestObjects` is one. */
-import type { Attachment, WebServer } from "../../gateway/attach.js";
-import type { AttachOptions } from "../../gateway/options.js";
+
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/define.js";
 import type { FindOptions, Hit, IndexName } from "../../objects/find.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
@@ -13,6 +12,8 @@ import type {
   TaskSelection,
 } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
+import type { Attachment, WebServer } from "../../web/gateway/attach.js";
+import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../index.js";
 import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
 import type { ImportCounts, ImportOptions } from "./transfer.js";

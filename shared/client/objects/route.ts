@@ -3,13 +3,13 @@
  * the browsers that a web server serves. They differ only in the `Sender`.
  */
 import { isOpError, OpError } from "../../errors.js";
-import type { CallerRoute } from "../../gateway/route.js";
 import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import { BROWSER_MARK, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
+import type { CallerRoute } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIds } from "./call-ids.js";
 import { type DataRoute, follower } from "./data-calls.js";

@@ -1,0 +1,249 @@
+/**
+ * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a page, through the `attach` of
+ * the application's web server. Nothing that this file imports may need Node, not even for its types.
+ */
+import { invalid } from "../../codec/arguments.js";
+import { OpError } from "../../errors.js";
+import { FOLLOW_OPTIONS, startOf } from "../../objects/cursor.js";
+import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
+import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
+import { Calls } from "./calls.js";
+import { type Address, type ConnectionState, Link, type SocketClass } from "./link.js";
+import { ORIGIN, type Origin } from "./origin.js";
+import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
+import { returnedBy } from "./replies.js";
+import { Subscriptions } from "./subscriptions.js";
+import { encode } from "./values.js";
+
+export { isOpError, OpError } from "../../errors.js";
+export type { ObjectHandle, ObjectWatch } from "../../objects/definition.js";
+export { isRefusal, Refusal } from "../../objects/refusal.js";
+export type { Address, ConnectionState, Socket, SocketClass } from "./link.js";
+
+/** Options of `connect` in a page. */
+export interface BrowserOptions {
+  /** Time limit of each call in milliseconds, with the wait for a connection. Default 30,000, at most 240,000. */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * Called with the first state, and after each change of the state or the reason. `reason` says why a connection or an
+   * attempt has ended.
+   */
+  readonly onState?: ((state: ConnectionState, reason: string) => void) | undefined;
+  /** In the state `refused`, watches and `follow` loops wait for `reconnect`. Default false: they fail. */
+  readonly keepLoops?: boolean | undefined;
+  /** Replaces the browser's class, for example by that of the package `ws` in a test. */
+  readonly WebSocket?: SocketClass | undefined;
+}
+
+/** Options for all calls of one handle in a page. */
+export interface BrowserObjectOptions {
+  /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
+  readonly signal?: AbortSignal | undefined;
+  /** Replaces the time limit of `connect`. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const TIMEOUT_MS = 30_000;
+const CLOSED = "the page has closed its connection";
+/** JavaScript asks every object for these, for example `then` when an async function returns it. */
+const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
+
+/**
+ * Opens a WebSocket from a web page to the gateway that `attach` has added to your web server, and returns a client for
+ * the objects. It returns at once, and calls wait for the connection.
+ *
+ * `url` is the `path` of `attach`, and may be relative to the page. If it is a function, it is called before each
+ * attempt to connect, so its URL can carry a fresh token. It may be asynchronous, and is asked once more before the
+ * state becomes `refused`. Throws DL_ERR_INVALID_ARGUMENT.
+ *
+ * While a server renders the page, a client with a relative URL or an asynchronous function does not connect, and its
+ * calls fail at once.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "drumline/browser";
+ * import type { Room } from "./room.js"; // only the type, so its code stays out of the page
+ *
+ * const drumline = connect("/objects");
+ * await drumline.object<typeof Room>("room", "lobby").say("hello");
+ * for await (const { value } of drumline.follow<typeof Room, "messages">("room", "lobby", "messages")) {
+ *   console.log(value.text);
+ * }
+ * ```
+ */
+export function connect(url: Address, options: BrowserOptions = {}): BrowserClient {
+  return new BrowserClient(url, options);
+}
+
+/** The client of a web page. It reconnects by itself until it is closed or refused. Made by `connect`. */
+export class BrowserClient {
+  readonly #link: Link;
+  readonly #calls: Calls;
+  readonly #subscriptions: Subscriptions;
+  readonly #timeoutMs: number;
+  readonly #keepsLoops: boolean | undefined;
+  readonly #listeners = new Set<() => void>();
+  #caller: string | undefined;
+  #isClosed = false;
+  #lastId = 0;
+  #hasWarned = false;
+
+  /** @internal */
+  constructor(address: Address, options: BrowserOptions) {
+    checkOptions(options, ["timeoutMs", "onState", "keepLoops", "WebSocket"]);
+    const { timeoutMs = TIMEOUT_MS, onState, keepLoops, WebSocket } = options;
+    const onChange = (): void => {
+      const { state, reason } = this;
+      this.#failIfEnded();
+      // `onState` is written for a page, and may use its globals.
+      if (this.#link.isIdle) return;
+      // The application's functions run later and by themselves, so that their exceptions cannot break the client.
+      queueMicrotask(() => onState?.(state, reason));
+      for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
+    };
+    this.#timeoutMs = timeoutMs;
+    this.#keepsLoops = keepLoops;
+    this.#link = new Link({
+      WebSocket,
+      address,
+      next: () => this.#subscriptions.next() ?? this.#calls.next(),
+      onWelcome: (welcome) => this.#onWelcome(welcome),
+      onReply: (reply) => {
+        if (reply.kind === "rows" || !this.#calls.onReply(reply)) this.#subscriptions.onReply(reply);
+      },
+      onChange,
+    });
+    this.#calls = new Calls(this.#link);
+    this.#subscriptions = new Subscriptions(this.#link, () => ++this.#lastId);
+    onChange();
+  }
+
+  /** The present state of the connection. */
+  get state(): ConnectionState {
+    return this.#link.state;
+  }
+
+  /** Why the last connection or attempt has ended, as a text for people. Empty at first, and while the state is `open`. */
+  get reason(): string {
+    return this.#link.reason;
+  }
+
+  /** The name that `authenticate` returned for the last connection. Undefined before the first one. */
+  get caller(): string | undefined {
+    return this.#caller;
+  }
+
+  /**
+   * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods:
+   * `object<typeof Room>("room", "lobby")`. The calls of one page to one object run in their order, and each command
+   * once. A method rejects with the `Refusal` that the object threw, or with an OpError.
+   */
+  object<Definition extends ObjectDefinition>(
+    type: string | Definition,
+    key: string,
+    options: BrowserObjectOptions = {},
+  ): ObjectHandle<Definition> {
+    checkOptions(options, ["signal", "timeoutMs"]);
+    const { signal, timeoutMs = this.#timeoutMs } = options;
+    const target = targetOf(type, key);
+    const invocationOf = (name: string, args: unknown[]): Invocation => {
+      return { ...target, name, args: encode(args, `the arguments of ${target.type}.${name}`) };
+    };
+    const watch = (query: unknown, ...args: unknown[]): ObjectWatch<unknown> =>
+      this.#subscriptions.open({ kind: "watch", ...invocationOf(String(query), args) }, signal);
+    return new Proxy(Object.freeze({}), {
+      get: (_, name) => {
+        if (name === ORIGIN) return { client: this, ...target } satisfies Origin<this>;
+        if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
+        if (name === "watch") return watch;
+        return async (...args: unknown[]) => {
+          const answer = this.#calls.call(++this.#lastId, invocationOf(name, args), timeoutMs, signal);
+          this.#failIfEnded();
+          return returnedBy(await answer);
+        };
+      },
+    }) as ObjectHandle<Definition>;
+  }
+
+  /**
+   * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
+   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
+   * To go on later, give the `cursor` of the last row as `after`.
+   */
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    type: Definition | string,
+    key: string,
+    collection: Name,
+    options: FollowOptions<number | string> = {},
+  ): ObjectWatch<FollowedRow<Definition, Name>> {
+    checkOptions(options, FOLLOW_OPTIONS);
+    if ((typeof options !== "object" || Symbol.iterator in options) && !this.#hasWarned) {
+      this.#hasWarned = true;
+      // biome-ignore lint/suspicious/noConsole: a page has no other log. It shows the stack, and so the call's place.
+      console.warn(new Error("follow ignores options that are not an object such as { after: 120 }"));
+    }
+    const { after, last, untilRemoved, signal } = options;
+    const start = startOf({ after, last, untilRemoved, signal });
+    const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), ...start } as const;
+    return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
+  /** Calls `listener` after each change of `state`, `reason` or `caller`, until you call the returned function. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Connects anew at once, for example after a login. Handles, open calls and running loops go on. Loops outlast the
+   * state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
+   */
+  reconnect(): void {
+    if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);
+    this.#subscriptions.resume();
+    this.#link.reconnect();
+    this.#failIfEnded();
+  }
+
+  /** Ends the connection. Calls that were sent reject with outcome `unknown`, and the loops of watches end. */
+  close(): void {
+    this.#isClosed = true;
+    this.#link.end("closed");
+    if (this.#keepsLoops) this.#subscriptions.endAll("left");
+  }
+
+  #onWelcome({ caller }: Welcome): void {
+    // Under another name the hosts would not recognize a repeat, and the call would be another user's.
+    if (caller !== (this.#caller ?? caller)) this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in");
+    this.#caller = caller;
+    this.#calls.repeatAll();
+    this.#subscriptions.repeatAll();
+  }
+
+  #failIfEnded(): void {
+    if (this.state === "closed") {
+      this.#calls.failAll("DL_ERR_CLOSED", CLOSED);
+      this.#subscriptions.endAll("left");
+    } else if (this.state === "refused") {
+      this.#calls.failAll("DL_ERR_NOT_LOGGED_IN");
+      if (!this.#keepsLoops) this.#subscriptions.endAll(new OpError("DL_ERR_NOT_LOGGED_IN"));
+    } else if (this.#link.isIdle) {
+      this.#calls.failAll("DL_ERR_INVALID_ARGUMENT", this.reason);
+      this.#subscriptions.endAll(invalid(this.reason));
+    }
+  }
+}
+
+function targetOf(type: string | ObjectDefinition, key: string): { readonly type: string; readonly key: string } {
+  const name = typeof type === "string" ? type : type?.name;
+  if (typeof name === "string" && typeof key === "string") return { type: name, key };
+  throw invalid(`type and key must be strings, but are ${name} and ${key}`);
+}
+
+function checkOptions(options: object, names: readonly string[]): void {
+  const other = Object.keys(options).find((name) => !names.includes(name));
+  if (other !== undefined) throw invalid(`"${other}" is not an option, expected ${names.join(", ")}`);
+  const { timeoutMs = 1 } = options as BrowserOptions;
+  if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MAX_MS) return;
+  throw invalid(`timeoutMs is ${timeoutMs}, expected 1 to ${TIMEOUT_MAX_MS}`);
+}

@@ -1,0 +1,317 @@
+/**
+ * The WebSocket of a page: connects again with backoff, notices silence, and keeps the server's rate. It holds no
+ * messages. When it may send, it asks for the next one, so nothing stale is left over from a lost connection.
+ */
+
+import { invalid } from "../../codec/arguments.js";
+import { backoffMs } from "../../codec/backoff.js";
+import {
+  Allowance,
+  CLOSE_NOT_LOGGED_IN,
+  type Part,
+  PROTOCOL,
+  type Reply,
+  type Request,
+  type Welcome,
+} from "./protocol.js";
+import { decodeEnvelope, encode } from "./values.js";
+
+/**
+ * `connecting`: before the first connection, and after a lost one; calls wait. `refused`: the server does not know the
+ * user; it lasts until `reconnect`. `closed`: the page called `close`, which is final.
+ */
+export type ConnectionState = "connecting" | "open" | "refused" | "closed";
+
+/** The part of a WebSocket that the client uses. */
+export interface Socket {
+  /** The client sets it to "arraybuffer". */
+  binaryType: string;
+  /** Sends one binary message. */
+  send(data: never): void;
+  /** Begins to close the connection. */
+  close(): void;
+  /** The client listens for `message`, `close` and `error`. */
+  addEventListener(type: never, listener: never): void;
+}
+
+/** The class `WebSocket` of browsers, or one like it. */
+export type SocketClass = new (url: string, protocol: string) => Socket;
+
+/** Where a page connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
+export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
+
+export interface LinkUser {
+  readonly address: Address;
+  readonly WebSocket: SocketClass | undefined;
+  /** The next request, if there is one. */
+  next(): Uint8Array | undefined;
+  onWelcome(welcome: Welcome): void;
+  onReply(reply: Exclude<Reply, { kind: "welcome" | "beat" | "part" }>): void;
+  /** The state or the reason has changed. */
+  onChange(): void;
+}
+
+/** The globals of a browser that the client uses. Node may lack them. */
+interface Browser {
+  readonly location?: { readonly href: string };
+  readonly WebSocket?: SocketClass;
+  readonly document?: { readonly hidden: boolean };
+  addEventListener?(type: string, listener: () => void): void;
+  removeEventListener?(type: string, listener: () => void): void;
+}
+
+const BACKOFF_MS = 250;
+const BACKOFF_MAX_MS = 10_000;
+/** Only a connection that has lasted this long resets the backoff, because a server may end each one at once. */
+const STABLE_MS = 5_000;
+/** Longer than the server waits for `authenticate`. */
+const WELCOME_MS = 15_000;
+/** Time for any message to arrive when the connection is in doubt. */
+const PROBE_MS = 4_000;
+/** After these the network may be another one. `visibilitychange` bubbles from the document. */
+const DOUBTS = ["online", "visibilitychange"];
+/** Intervals of the heartbeat without any message after which the connection counts as lost. */
+const SILENT_BEATS = 2.5;
+/** If the two clocks of this machine move apart by more than this, it has slept. */
+const SLEPT_MS = 5_000;
+
+type Timer = ReturnType<typeof setTimeout>;
+
+/** Varies a pause, so that the pages of a restarted server do not come back at the same moment. */
+export function jittered(ms: number): number {
+  return ms * (0.5 + Math.random());
+}
+
+export class Link {
+  state: ConnectionState = "connecting";
+  /** Why the last connection or attempt has ended. */
+  reason = "";
+  /** True outside a page if the client cannot connect there, as while a server renders. It then does nothing. */
+  readonly isIdle: boolean = true;
+  /** Of the present connection, or of the last one. */
+  welcome: Welcome | undefined;
+  readonly #user: LinkUser;
+  /** The reply that arrives in parts, for each lane. */
+  readonly #wholes = new Map<number, Uint8Array>();
+  /** What the address function has returned for the present attempt. */
+  #asking: object | undefined;
+  #socket: Socket | undefined;
+  #allowance: Allowance | undefined;
+  /** Waits for the next attempt, or for a message. */
+  #timer: Timer | undefined;
+  #pacing: Timer | undefined;
+  #failures = 0;
+  #isProbing = false;
+  /** The attempt before this one was refused. */
+  #wasRefused = false;
+  #openedMs = 0;
+  #timeOffsetMs = 0;
+  #wallOffsetMs = 0;
+
+  /** Throws if the URL is not valid. */
+  constructor(user: LinkUser) {
+    const mayRender = !((globalThis as Browser).location || user.WebSocket);
+    this.#user = user;
+    try {
+      this.isIdle = !this.#connect(mayRender);
+    } catch (error) {
+      if (!mayRender) throw error;
+    }
+    if (this.isIdle) this.reason = "outside a page, connect needs an absolute URL and the option WebSocket";
+    else this.#listen("add");
+  }
+
+  /** The time of the hosts. It does not depend on the date of this machine, which may be wrong. */
+  get timeMs(): number {
+    return performance.now() + this.#timeOffsetMs;
+  }
+
+  /** Sends requests for as long as the rate allows. */
+  flush(): void {
+    // After a sleep the connection is probably dead, and `timeMs` is behind: a call would be too late when it is
+    // repeated.
+    const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
+    if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
+    while (this.#allowance !== undefined && this.#pacing === undefined) {
+      const waitMs = this.#allowance.waitMs(performance.now());
+      if (waitMs > 0) {
+        this.#pacing = setTimeout(() => {
+          this.#pacing = undefined;
+          this.flush();
+        }, waitMs);
+        return;
+      }
+      const bytes = this.#user.next();
+      if (bytes === undefined) return;
+      this.#allowance.spend(bytes.length);
+      this.#socket?.send(bytes as never);
+    }
+  }
+
+  /** Sends what the server has asked for, which does not count for the rate. */
+  acknowledge(request: Request): void {
+    if (this.state === "open") this.#socket?.send(encode(request) as never);
+  }
+
+  end(state: "refused" | "closed", reason = ""): void {
+    if (this.state === "refused" || this.state === "closed") return;
+    this.#listen("remove");
+    this.#drop();
+    this.#enter(state, reason);
+  }
+
+  reconnect(): void {
+    if (this.isIdle) return;
+    this.#listen("add");
+    this.#drop();
+    this.#failures = 0;
+    this.#enter("connecting", "");
+    this.#retry();
+  }
+
+  #listen(how: "add" | "remove"): void {
+    for (const type of DOUBTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
+  }
+
+  /** A server of version 0.3 cannot be asked, so its connection is replaced unless a message happens to arrive. */
+  readonly #probe = (event?: { readonly type: string }): void => {
+    if (event?.type !== "online" && (globalThis as Browser).document?.hidden) return;
+    this.#failures = 0;
+    if (!(this.#socket || this.#asking)) this.#retry();
+    else if (!this.#isProbing) {
+      this.#expectWithin(PROBE_MS);
+      this.#isProbing = true;
+      this.#ping();
+      this.flush();
+    }
+  };
+
+  #ping(): void {
+    if (!this.welcome?.takesPings) return;
+    this.#allowance?.spend(0);
+    this.acknowledge({ kind: "ping" });
+  }
+
+  readonly #retry = (): void => {
+    try {
+      this.#connect(false);
+    } catch (error) {
+      this.#onLost(String(error));
+    }
+  };
+
+  /** Returns false if it makes no attempt: a server that renders must not go on asking for the tokens of a page. */
+  #connect(mayRender: boolean): boolean {
+    const { address } = this.#user;
+    const url = typeof address === "function" ? address() : address;
+    if (!isPromise(url)) {
+      this.#open(url);
+      return true;
+    }
+    // A function may return the same promise again, so the attempt is known by one of its own.
+    const asking: Promise<unknown> = Promise.resolve(url)
+      .then((answer) => asking === this.#asking && this.#open(answer))
+      .catch((error) => asking === this.#asking && this.#onLost(String(error)));
+    if (mayRender) return false;
+    this.#asking = asking;
+    this.#expectWithin(WELCOME_MS);
+    return true;
+  }
+
+  #open(url: string | URL): void {
+    const { WebSocket = (globalThis as Browser).WebSocket, address } = this.#user;
+    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: set the option WebSocket");
+    const socket = new WebSocket(socketUrlOf(url), PROTOCOL);
+    const on = <Event>(type: string, listener: (event: Event) => void): void => {
+      socket.addEventListener(type as never, ((event: Event) => socket === this.#socket && listener(event)) as never);
+    };
+    this.#socket = socket;
+    socket.binaryType = "arraybuffer";
+    on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(new Uint8Array(data)));
+    // Not every implementation reports `close` after `error`. Those of browsers give no message.
+    on("error", ({ message }: { message?: string }) => this.#onLost(message || "the connection failed"));
+    on("close", ({ code, reason }: { code: number; reason: string }) => {
+      const isRefused = code === CLOSE_NOT_LOGGED_IN;
+      if (isRefused && (this.#wasRefused || typeof address !== "function")) this.end("refused", reason);
+      else {
+        this.#onLost(reason || "the connection was lost");
+        this.#wasRefused = isRefused;
+      }
+    });
+    this.#expectWithin(WELCOME_MS);
+  }
+
+  #onMessage(bytes: Uint8Array): void {
+    const reply = decodeEnvelope(bytes) as Reply;
+    if (reply.kind === "welcome" || reply.kind === "beat") {
+      this.#timeOffsetMs = reply.timeMs - performance.now();
+      this.#wallOffsetMs = Date.now() - performance.now();
+    }
+    if (reply.kind === "welcome") this.welcome = reply;
+    this.#expectWithin(SILENT_BEATS * (this.welcome?.heartbeatMs ?? WELCOME_MS));
+    if (reply.kind === "welcome") {
+      this.#openedMs = performance.now();
+      this.#allowance = new Allowance(reply.messagesPerSecond, 1, this.#openedMs);
+      this.#user.onWelcome(reply);
+      this.#enter("open", "");
+      this.#ping();
+    } else if (reply.kind === "beat") this.acknowledge({ kind: "beat", token: reply.token });
+    else if (reply.kind === "part") this.#onPart(reply);
+    else this.#user.onReply(reply);
+    this.flush();
+  }
+
+  #onPart({ lane, at, bytes, value }: Part): void {
+    const whole = this.#wholes.get(lane) ?? new Uint8Array(bytes);
+    whole.set(value, at);
+    this.#wholes.set(lane, whole);
+    if (at + value.length < bytes) return;
+    this.#wholes.delete(lane);
+    this.#onMessage(whole);
+  }
+
+  #expectWithin(ms: number): void {
+    clearTimeout(this.#timer);
+    this.#isProbing = false;
+    this.#timer = setTimeout(() => this.#onLost(`the ${this.#socket ? "server" : "address function"} is silent`), ms);
+  }
+
+  #onLost(reason: string): void {
+    if (this.state === "open" && performance.now() - this.#openedMs > STABLE_MS) this.#failures = 0;
+    this.#drop();
+    this.#timer = setTimeout(this.#retry, jittered(backoffMs(BACKOFF_MS, BACKOFF_MAX_MS, this.#failures++)));
+    this.#enter("connecting", reason);
+  }
+
+  #drop(): void {
+    const socket = this.#socket;
+    clearTimeout(this.#timer);
+    clearTimeout(this.#pacing);
+    this.#wholes.clear();
+    this.#wasRefused = false;
+    this.#asking = undefined;
+    this.#socket = undefined;
+    this.#allowance = undefined;
+    this.#pacing = undefined;
+    socket?.close();
+  }
+
+  #enter(state: ConnectionState, reason: string): void {
+    if (state === this.state && reason === this.reason) return;
+    this.state = state;
+    this.reason = reason;
+    this.#user.onChange();
+  }
+}
+
+function isPromise(value: unknown): value is PromiseLike<unknown> {
+  return Object(value).then !== undefined;
+}
+
+function socketUrlOf(url: string | URL): string {
+  try {
+    return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
+  } catch {
+    throw invalid(`"${url}" is not a URL: outside a page it must be absolute`);
+  }
+}

@@ -1,0 +1,54 @@
+/** Compares the codec of pages with that of hosts. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+import fc from "fast-check";
+import { decodeValue, EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import { decode, encode } from "./values.js";
+
+const anything = fc.anything({
+  ...{ withBigInt: true, withMap: true, withSet: true, withNullPrototype: true, withSparseArray: true },
+  ...{ withDate: true, withBoxedValues: true, withTypedArray: true },
+  key: fc.oneof(fc.string({ unit: "binary" }), fc.constantFrom("__proto__", "constructor", "\ud800", "\ufeffa")),
+  values: [
+    ...[fc.string({ unit: "binary" }), fc.double(), fc.maxSafeInteger(), fc.boolean(), fc.uint8Array()],
+    fc.constantFrom(undefined, null, -0, "a\udc00", "\ufeff", "x".repeat(300), () => {}, Symbol("s")),
+  ],
+});
+
+function bytesOrCode(write: () => Uint8Array): unknown {
+  try {
+    return [...write()];
+  } catch (error) {
+    return Object(error).code;
+  }
+}
+
+test("a page writes the same bytes as a host, refuses the same values, and reads what a host writes", () => {
+  let accepted = 0;
+  const property = fc.property(anything, (value) => {
+    const expected = bytesOrCode(() => encodeValue(value, "value"));
+    assert.deepEqual(
+      bytesOrCode(() => encode(value)),
+      expected,
+    );
+    if (typeof expected === "string") return;
+    accepted += 1;
+    const stored = encodeWith(value, "value", EXACT);
+    assert.deepEqual(decode(stored), decodeValue(stored));
+  });
+  fc.assert(property, { seed: 1, numRuns: 2_000 });
+  assert.ok(accepted > 300, `${accepted} values were accepted`);
+});
+
+test("values of another frame pass, and cycles, classes and deep values do not", () => {
+  const foreign = runInNewContext("({ map: new Map([[1, new Set([new Uint8Array(1)])]]), list: [{}] })");
+  assert.deepEqual([...encode(foreign)], [...encodeValue(foreign, "value")]);
+  const cycle: unknown[] = [];
+  cycle.push(cycle);
+  const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
+  assert.deepEqual(decodeValue(encode(nested(100))), nested(100));
+  for (const wrong of [cycle, nested(101), new (class Own {})(), Object.create(Object.create(null))]) {
+    assert.throws(() => encode(wrong), { code: "DL_ERR_INVALID_ARGUMENT" });
+  }
+});

@@ -1,0 +1,367 @@
+/**
+ * The connection of one page in a browser: reads its requests, keeps its limits, and calls the hosts in its user's
+ * name.
+ *
+ * Invariants: the id of a call is derived from the caller, so no browser can name another user's call. The calls to one
+ * object run one after the other, so their order survives retries. What a browser makes this process hold is bounded by
+ * its limits.
+ */
+
+import { createHash } from "node:crypto";
+import { setMaxListeners } from "node:events";
+import type { Duplex } from "node:stream";
+import type { WebSocket } from "ws";
+import { canRetryOnAnotherHost } from "../../client/hosts/retry.js";
+import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../errors.js";
+import { timeOfRefusal } from "../../objects/deadline.js";
+import type { Failure } from "../browser/protocol.js";
+import {
+  Allowance,
+  type CallRequest,
+  type FollowRequest,
+  type Reply,
+  type Request,
+  type WatchRequest,
+} from "../browser/protocol.js";
+import type { Feeds } from "./feeds.js";
+import { FrameWriter, frameOf } from "./frames.js";
+import { Line } from "./line.js";
+import type { Monitor, PageStats } from "./monitor.js";
+import { Outlet } from "./outlet.js";
+import { checkOpen, PublicError, readRequest } from "./requests.js";
+import type { Context } from "./route.js";
+import { PART_BYTES, Sender } from "./sender.js";
+import type { Watches } from "./watches.js";
+
+/** Close codes of RFC 6455. */
+export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
+/** Time that a browser gets to answer a close. */
+const CLOSING_MS = 1_000;
+/** The server lets a browser save up five times as much as the client does, because networks deliver in bursts. */
+const BURST_SECONDS = 5;
+/** A larger acknowledgment is padded, and counts for the rate. */
+const ACKNOWLEDGMENT_BYTES_MAX = 256;
+
+/** Closes a connection, whether the browser answers or not. */
+export function closeSocket(
+  webSocket: WebSocket,
+  { code, reason }: { readonly code: number; readonly reason: string },
+  { timers }: Context["env"],
+): void {
+  if (webSocket.readyState === webSocket.CLOSED) return;
+  const timer = timers.after(CLOSING_MS, () => webSocket.terminate());
+  webSocket.on("error", () => {}).once("close", () => timer.cancel());
+  webSocket.close(code, reason);
+}
+
+type ConnectionContext = Context & { readonly feeds: Feeds; readonly watches: Watches };
+
+export class Connection {
+  readonly caller: string;
+  readonly #context: ConnectionContext;
+  readonly #webSocket: WebSocket;
+  readonly #socket: Duplex;
+  readonly #frames: FrameWriter;
+  readonly #allowance: Allowance;
+  readonly #ending = new AbortController();
+  readonly #outlets = new Map<number, Outlet>();
+  /** The last open call to each object. */
+  readonly #lastCalls = new Map<string, Promise<void>>();
+  #openCalls = 0;
+  /** Of the failures of watches and `follow` that wait in the sender. */
+  #failureBytes = 0;
+  readonly #line: Line;
+  /** Set once the page has said that it reads parts. Pages of version 0.3 get each reply at once and whole. */
+  #sender: Sender | undefined;
+  /** The last of the calls whose answers found no room. They are repeated one after the other. */
+  #lastRepeat: Promise<unknown> = Promise.resolve();
+
+  constructor(context: ConnectionContext, caller: string, webSocket: WebSocket, socket: Duplex) {
+    const { settings, env, route } = context;
+    const { heartbeatMs } = settings;
+    const { messageBytes, messagesPerSecond, openCalls } = settings.limits;
+    this.caller = caller;
+    this.#context = context;
+    this.#webSocket = webSocket;
+    this.#socket = socket;
+    this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
+    this.#allowance = new Allowance(messagesPerSecond, BURST_SECONDS, env.now());
+    this.#line = new Line(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
+    setMaxListeners(0, this.signal);
+    const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
+    this.signal.addEventListener("abort", () => {
+      heartbeat.cancel();
+      this.#sender?.close();
+      for (const id of this.#outlets.keys()) this.#stop(id);
+    });
+    webSocket.on("message", (data: Buffer, isBinary) => this.#onMessage(data, isBinary));
+    for (const event of ["ping", "pong"]) webSocket.on(event, () => this.#spend(0));
+    webSocket.on("error", (error: NodeJS.ErrnoException) => {
+      const isLarge = error.code === "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
+      this.cutOff(isLarge ? "messageBytes" : "malformed", error.message);
+    });
+    webSocket.on("close", () => this.#ending.abort());
+    socket.on("data", ({ length }: Buffer) => this.#line.onReceived(length));
+    socket.on("drain", () => this.#goOn());
+    this.send({
+      kind: "welcome",
+      takesDates: true,
+      takesPings: true,
+      caller,
+      timeMs: route.time(),
+      heartbeatMs,
+      messageBytes,
+      messagesPerSecond,
+      openCalls,
+      hasFollowOptions: true,
+    });
+  }
+
+  /** Aborts when the connection ends. */
+  get signal(): AbortSignal {
+    return this.#ending.signal;
+  }
+
+  get isCongested(): boolean {
+    return this.#sender?.isCongested ?? this.#socket.writableNeedDrain;
+  }
+
+  send(reply: Reply): void {
+    if (!this.signal.aborted) this.sendFrame(frameOf(reply));
+  }
+
+  sendFrame(frame: Uint8Array): void {
+    if (this.#sender === undefined) this.#write(frame);
+    else if (!this.signal.aborted) this.#sender.sendUpdate(frame);
+  }
+
+  /** Writes past everything that waits in the sender. */
+  #write(frame: Uint8Array): void {
+    // A sender keeps the buffer of the socket small by itself.
+    if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
+  }
+
+  /** What waits already counts, and not the next reply, so that an answer of any size can be sent. */
+  #isWithinLimit(waitingBytes: number): boolean {
+    const { unreadBytes } = this.#context.settings.limits;
+    if (waitingBytes > unreadBytes) this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
+    return !this.signal.aborted;
+  }
+
+  /** Makes each watch and `follow` pass `authorize` again. */
+  authorizeAgain(): void {
+    for (const outlet of this.#outlets.values()) outlet.authorizeAgain?.();
+  }
+
+  close(code: number, reason: string): void {
+    if (this.signal.aborted) return;
+    this.#ending.abort();
+    this.#frames.flush();
+    closeSocket(this.#webSocket, { code, reason }, this.#context.env);
+  }
+
+  /** `reason` goes to the browser, and has at most 123 bytes. */
+  cutOff(kind: keyof PageStats["cutOff"], reason: string): void {
+    if (this.signal.aborted) return;
+    const { monitor } = this.#context;
+    monitor.stats.cutOff[kind] += 1;
+    this.close(CLOSE.policy, reason.slice(0, 120));
+    // These two happen to every application.
+    if (kind === "login" || kind === "silent") return;
+    this.#webSocket.pause();
+    monitor.warn(`a page was cut off: ${kind}`, { caller: this.caller, reason });
+  }
+
+  #beat(): void {
+    if (this.#line.countHeartbeat()) this.#line.beat();
+    else this.cutOff("silent", "the page does not answer heartbeats");
+  }
+
+  #onMessage(data: Buffer, isBinary: boolean): void {
+    if (this.signal.aborted) return;
+    let request: Request;
+    try {
+      if (!isBinary) throw new Error("a message of a page is text");
+      request = readRequest(data);
+    } catch (error) {
+      this.cutOff("malformed", errorText(error));
+      return;
+    }
+    if ((this.#acknowledges(request) && data.length < ACKNOWLEDGMENT_BYTES_MAX) || !this.#spend(data.length)) return;
+    if (request.kind === "call") this.#queue(request);
+    else if (request.kind === "ping") this.#onPing();
+    else if (request.kind === "stop") this.#stop(request.id);
+    else if (request.kind === "watch" || request.kind === "follow") void this.#subscribe(request);
+  }
+
+  /** True for a message that the server has caused, which does not count for the rate. */
+  #acknowledges(request: Request): boolean {
+    if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
+    if (request.kind !== "beat" || !this.#line.onAnswer(request.token)) return false;
+    if (this.#sender !== undefined) this.#goOn();
+    return true;
+  }
+
+  #onPing(): void {
+    if (this.#sender === undefined) this.#sender = new Sender(this.#line, this.#frames, this.#socket);
+    // The page sent its answers to earlier beats before this ping, so an unanswered beat is still on its way there.
+    else if (!this.#line.awaitsAnswer) this.#line.beat();
+  }
+
+  /** The line has room again. */
+  #goOn(): void {
+    this.#sender?.flush();
+    if (this.isCongested) return;
+    for (const outlet of this.#outlets.values()) outlet.wake();
+    // The first to wake may take all the room, so they take turns.
+    const [first] = this.#outlets.values();
+    if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
+  }
+
+  /** Returns false if the browser was cut off. */
+  #spend(bytes: number): boolean {
+    const { env, settings } = this.#context;
+    const isAllowed = this.#allowance.waitMs(env.now()) === 0;
+    if (isAllowed) this.#allowance.spend(bytes);
+    else this.cutOff("messagesPerSecond", `over ${settings.limits.messagesPerSecond} messages per second`);
+    return isAllowed;
+  }
+
+  #queue(request: CallRequest): void {
+    const { settings, monitor, env } = this.#context;
+    if (this.#openCalls === settings.limits.openCalls) {
+      this.cutOff("openCalls", `over ${this.#openCalls} calls are open`);
+      return;
+    }
+    this.#openCalls += 1;
+    monitor.stats.calls += 1;
+    const object = `${request.type} ${request.key}`;
+    const endMs = env.now() + request.timeoutMs;
+    const call = (this.#lastCalls.get(object) ?? Promise.resolve()).then(async () => {
+      if (!this.#answer(await this.#call(request, endMs), true)) await this.#repeat(request, endMs);
+      if (this.#lastCalls.get(object) === call) this.#lastCalls.delete(object);
+    });
+    this.#lastCalls.set(object, call);
+  }
+
+  /** Returns false if it has dropped a large answer, because too much waits for the page already. */
+  #answer(reply: Reply | undefined, mayDrop: boolean): boolean {
+    if (reply === undefined || this.signal.aborted) return true;
+    const onSent = (): void => {
+      this.#openCalls -= 1;
+    };
+    const isLarge = reply.kind === "answer" && reply.value.length > PART_BYTES;
+    if (this.#sender === undefined) {
+      onSent();
+      this.send(reply);
+    } else if (mayDrop && isLarge && this.#sender.answerBytes > this.#context.settings.limits.unreadBytes) return false;
+    else this.#sender.sendAnswer(frameOf(reply), onSent);
+    return true;
+  }
+
+  /**
+   * Fetches a dropped answer again when there is room for it. The size of an answer is not known before the call, and
+   * to keep them all would take more memory than `unreadBytes`. Under its id a command does not run again.
+   */
+  #repeat(request: CallRequest, endMs: number): Promise<unknown> {
+    this.#lastRepeat = this.#lastRepeat.then(async () => {
+      await this.#sender?.untilAnswersWithin(this.#context.settings.limits.unreadBytes);
+      const reply = await this.#call(request, endMs);
+      // The first attempt has run, whatever this one says.
+      this.#answer(reply?.kind === "failure" ? { ...reply, outcome: "unknown", timeMs: undefined } : reply, false);
+    });
+    return this.#lastRepeat;
+  }
+
+  /** Never rejects. Undefined if the connection has ended. */
+  async #call(request: CallRequest, endMs: number): Promise<Reply | undefined> {
+    const { settings, route, monitor, env } = this.#context;
+    const timeoutMs = Math.ceil(endMs - env.now());
+    const { caller, signal } = this;
+    const { id, page, latestMs, confirmed } = request;
+    try {
+      signal.throwIfAborted();
+      checkOpen(settings.types, request);
+      if (timeoutMs <= 0)
+        throw new PublicError("DL_ERR_TIMEOUT", "the call timed out while it waited for earlier calls to its object", {
+          outcome: "rejected",
+        });
+      const client = createHash("sha256")
+        .update(JSON.stringify(["page", caller, page]))
+        .digest("base64url");
+      const callId = { client, number: id, latestMs, confirmed };
+      const { value, refusal } = await route.as(caller).call(request, callId, { timeoutMs, signal });
+      return { kind: "answer", id, value, refusal };
+    } catch (error) {
+      return signal.aborted ? undefined : failureOf(error, request, caller, monitor);
+    }
+  }
+
+  async #subscribe(request: WatchRequest | FollowRequest): Promise<void> {
+    const { settings, monitor, feeds, watches } = this.#context;
+    const { caller } = this;
+    const { id, type, key, name } = request;
+    if (this.#outlets.has(id)) {
+      this.cutOff("malformed", `the id ${id} is in use`);
+      return;
+    }
+    const outlet = new Outlet(id, this);
+    this.#outlets.set(id, outlet);
+    monitor.stats.watches += 1;
+    try {
+      const max = settings.limits.watches;
+      if (this.#outlets.size > max) throw new PublicError("DL_ERR_SYSTEM_BUSY", `this page has ${max} watches open`);
+      checkOpen(settings.types, request);
+      if (request.kind === "watch") await watches.serve(caller, request, outlet);
+      else {
+        const { born, after, last, untilRemoved, hasExisted } = request;
+        const position = { born, after, last, untilRemoved, hasExisted };
+        await feeds.serve({ type, key, collection: name }, { caller, position, outlet });
+        if (outlet.isOpen) this.#stop(id);
+      }
+    } catch (error) {
+      if (!outlet.isOpen) return;
+      this.#stop(id);
+      const frame = frameOf(failureOf(error, request, caller, monitor));
+      // Outlets pause when the line is congested. Failures do not, so they count against the limit.
+      if (this.#sender === undefined) this.#write(frame);
+      else if (this.#isWithinLimit(this.#failureBytes)) {
+        this.#failureBytes += frame.length;
+        this.#sender.sendUpdate(frame, () => {
+          this.#failureBytes -= frame.length;
+        });
+      }
+    }
+  }
+
+  #stop(id: number): void {
+    this.#outlets.get(id)?.close();
+    if (this.#outlets.delete(id)) this.#context.monitor.stats.watches -= 1;
+  }
+}
+
+/** Errors that a browser causes by itself, and that need no operator. */
+const OF_BROWSERS: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
+
+/**
+ * Counts the error, logs it unless the browser is at fault, and returns the reply. A browser gets the text of only a
+ * few errors. All others may hold exceptions of the application, addresses of hosts or names of certificates.
+ */
+function failureOf(
+  thrown: unknown,
+  request: CallRequest | WatchRequest | FollowRequest,
+  caller: string,
+  monitor: Monitor,
+): Failure {
+  const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
+  const { code, outcome } = error;
+  const { id, kind, type, key, name } = request;
+  const isTold = error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
+  const timeMs = kind === "call" ? timeOfRefusal(error, request) : undefined;
+  monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
+  if (!isTold && timeMs === undefined && !OF_BROWSERS.includes(code)) {
+    monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
+  }
+  const isPassing = !isTold && (error.retryable || canRetryOnAnotherHost(error)) && code !== "DL_ERR_PERMISSION_DENIED";
+  return { kind: "failure", id, code, detail: isTold ? detailOf(error) : undefined, outcome, timeMs, isPassing };
+}

@@ -1,0 +1,288 @@
+/**
+ * Serves `follow` to browsers. A reader first reads by itself, in its own name, which passes `authorize`. When it has
+ * reached the end, it joins the collection's feed, which reads each new row once for all its readers. One that cannot
+ * keep up leaves the feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
+ *
+ * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its
+ * position is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
+ *
+ * If `authorize` uses the state, pages have a stamp. The feed then names its readers in each request, and a reader gets
+ * a page only if the host has allowed it on the state of that page. Only its own read tells a reader that it is refused.
+ */
+
+import { pause } from "../../env/env.js";
+import { isOpError, OpError } from "../../errors.js";
+import type { Position } from "../../objects/cursor.js";
+import {
+  type Followed,
+  type FollowedPage,
+  PAGE_READERS_MAX,
+  pageAt,
+  type Readers,
+  type Tail,
+  tailQueryOf,
+} from "../../objects/follow.js";
+import { returnedBy } from "../../objects/handle.js";
+import { encodeValue } from "../../objects/value.js";
+import { decodeWatchAnswer } from "../../objects/watch-codec.js";
+import type { Rows } from "../browser/protocol.js";
+import { frameOf } from "./frames.js";
+import type { Outlet } from "./outlet.js";
+import type { Context } from "./route.js";
+
+/** Pause of a reader that has seen another life of the object than the feed, until one of them has caught up. */
+const DISAGREE_MS = 250;
+
+/** A feed whose rows took longer than this to reach all sockets pauses for as long. */
+const NOTABLE_MS = 5;
+const PAUSE_MAX_MS = 250;
+
+export interface Reader {
+  readonly caller: string;
+  readonly position: Position;
+  readonly outlet: Outlet;
+  /** Of the state on which the caller was last allowed. */
+  stamp?: string | undefined;
+}
+
+export class Feeds {
+  readonly #context: Context;
+  readonly #feeds = new Map<string, Feed>();
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Resolves when the browser has left, or was told of the removal that it waits for. */
+  async serve(followed: Followed, reader: Reader): Promise<void> {
+    const { route, env } = this.#context;
+    const { caller, position, outlet } = reader;
+    const name = JSON.stringify([followed.type, followed.key, followed.collection]);
+    while (outlet.isOpen) {
+      while (outlet.isBlocked) await outlet.changed();
+      const { born, last, hasExisted } = position;
+      const page = await pageAt(route.as(caller), followed, position, outlet.signal);
+      while (outlet.isBlocked) await outlet.changed();
+      if (page === undefined) {
+        const value = encodeValue([], "rows");
+        outlet.send({ kind: "rows", id: outlet.id, value, born, upTo: position.after, object: "removed" });
+        return;
+      }
+      reader.stamp = page.stamp;
+      // The browser must know all of its position, to go on from there after a lost connection.
+      const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
+      if (page.rows.length > 0 || born !== position.born || last !== undefined || appears) {
+        const reply = advance(reader, page, encodeValue(page.rows, "rows"));
+        outlet.send(appears ? { ...reply, object: "exists" } : reply);
+      }
+      position.after = Math.max(position.after, page.upTo);
+      if (position.after < page.last || !outlet.isOpen) continue;
+      const feed = this.#feeds.get(name) ?? new Feed(this.#context, followed, page, () => this.#feeds.delete(name));
+      this.#feeds.set(name, feed);
+      const missesRemoval = position.untilRemoved === true && feed.exists !== page.exists;
+      if (missesRemoval || (feed.born !== 0 && feed.born !== page.born))
+        await pause(env.timers, DISAGREE_MS, outlet.signal);
+      else if (position.after >= feed.after) await feed.join(reader);
+    }
+  }
+}
+
+/** Moves the reader behind the page, and returns the reply that brings it these rows. */
+function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): Rows {
+  position.born ||= born;
+  position.after = Math.max(position.after, upTo);
+  return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
+}
+
+/** A page, and the readers for whom it was asked. */
+interface Delivery {
+  readonly page: FollowedPage;
+  readonly readers: readonly Reader[];
+}
+
+function isRefused(error: unknown): boolean {
+  return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
+}
+
+function namesOf(readers: readonly Reader[]): Readers {
+  const names = new Map<string, Set<string>>();
+  for (const { caller, stamp = "" } of readers) names.set(stamp, (names.get(stamp) ?? new Set<string>()).add(caller));
+  return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
+}
+
+/** One upstream for the end of one collection. It begins with its first reader, and ends with its last. */
+class Feed implements Position {
+  born: number;
+  after: number;
+  exists: boolean;
+  readonly #context: Context;
+  readonly #followed: Followed;
+  /** Each with the function that takes it out of the feed. */
+  readonly #readers = new Map<Reader, (error?: OpError) => void>();
+  readonly #ending = new AbortController();
+
+  constructor(context: Context, followed: Followed, { exists, born, last }: Tail, onEnd: () => void) {
+    this.#context = context;
+    this.#followed = followed;
+    this.born = born;
+    this.after = last;
+    this.exists = exists;
+    this.#ending.signal.addEventListener("abort", onEnd);
+  }
+
+  /** Resolves when the reader has left, or must read by itself. Rejects if the browser should ask again later. */
+  join(reader: Reader): Promise<void> {
+    const { outlet } = reader;
+    return new Promise((resolve, reject) => {
+      const leave = (): void => release();
+      const release = (error?: OpError): void => {
+        outlet.signal.removeEventListener("abort", leave);
+        outlet.authorizeAgain = undefined;
+        this.#readers.delete(reader);
+        if (this.#readers.size === 0) this.#ending.abort();
+        if (error === undefined) resolve();
+        else reject(error);
+      };
+      outlet.signal.addEventListener("abort", leave);
+      outlet.authorizeAgain = leave;
+      this.#readers.set(reader, release);
+      if (this.#readers.size === 1) void this.#run();
+    });
+  }
+
+  async #run(): Promise<void> {
+    const { stats } = this.#context.monitor;
+    let failure: OpError | undefined;
+    stats.upstreams += 1;
+    try {
+      await this.#read();
+    } catch (error) {
+      // The error may concern only the caller whose name was used. Each reader finds its own when it asks again.
+      failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
+    }
+    stats.upstreams -= 1;
+    for (const release of this.#readers.values()) release(failure);
+  }
+
+  /** Returns when the collection is gone or replaced, or no reader is left. */
+  async #read(): Promise<void> {
+    for (let [first] = this.#readers.keys(); first !== undefined; [first] = this.#readers.keys()) {
+      const { caller } = first;
+      try {
+        return await this.#watchAs(caller);
+      } catch (error) {
+        if (!isRefused(error)) throw error;
+        this.#release([...this.#readers.keys()].filter((reader) => reader.caller === caller));
+        // Others may have lost their right with this one, and a watch in each name would take a round trip for each.
+        if (!(await this.#readNext())) return;
+      }
+    }
+  }
+
+  async #watchAs(caller: string): Promise<void> {
+    const query = tailQueryOf({ ...this.#followed, namesReaders: true });
+    for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
+      const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      if (!this.#sees(tail)) return;
+      // A reader who has lost its right learns that without a new row.
+      let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
+      for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
+    }
+    throw new OpError("DL_ERR_CLOSED");
+  }
+
+  /** Brings the next page to the readers. False if the collection is gone or replaced, or no reader is left. */
+  async #readNext(): Promise<boolean> {
+    const readers = [...this.#readers.keys()];
+    const isNamed = readers.some(({ stamp }) => stamp !== undefined);
+    const size = isNamed ? PAGE_READERS_MAX : readers.length;
+    const groups: Reader[][] = [];
+    for (let at = 0; at < readers.length; at += size) groups.push(readers.slice(at, at + size));
+    const read = await Promise.all(groups.map((group) => this.#pageFor(group, isNamed)));
+    const deliveries = read.filter((delivery) => delivery !== undefined);
+    if (!deliveries.every(({ page }) => this.#sees(page))) return false;
+    await this.#broadcast(deliveries);
+    return this.#readers.size > 0;
+  }
+
+  /** Releases the readers that the host refuses. Undefined if it has given no page. */
+  async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
+    const caller = group[0]?.caller ?? "";
+    const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
+    let page: FollowedPage;
+    try {
+      page = await this.#context.route.as(caller).page(request, this.#ending.signal);
+    } catch (error) {
+      if (!isRefused(error)) throw error;
+      this.#release(isNamed ? group : group.filter((reader) => reader.caller === caller));
+      return undefined;
+    }
+    const { stamp, refused } = page;
+    // The host has not asked for these readers: it is older than 0.4, or its `authorize` has begun to use the state.
+    const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
+    const names = new Set(refused);
+    this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
+    for (const reader of group) if (this.#readers.has(reader)) reader.stamp = stamp;
+    return { page, readers: group };
+  }
+
+  #release(readers: readonly Reader[]): void {
+    for (const reader of readers) this.#readers.get(reader)?.();
+  }
+
+  /**
+   * False if the collection was removed or replaced. Releases readers whose position is in an earlier one, and
+   * those that wait for the removal of an object without rows, when it comes or goes.
+   */
+  #sees({ exists, born }: Tail): boolean {
+    if (this.born !== 0) return born === this.born;
+    this.born = born;
+    this.exists = exists;
+    for (const [{ position }, release] of this.#readers) {
+      if (exists && position.born !== 0 && position.born !== born) release();
+      else if (position.untilRemoved === true && exists !== (position.hasExisted === true)) release();
+    }
+    return true;
+  }
+
+  /**
+   * A large feed takes at most half of the web server's time. Rows that are appended during its pause leave together,
+   * which costs the server and the browsers hardly more than one row.
+   */
+  async #broadcast(deliveries: readonly Delivery[]): Promise<void> {
+    const { now, timers } = this.#context.env;
+    const beganMs = now();
+    const from = this.after;
+    for (const delivery of deliveries) this.#deliver(delivery, from);
+    if (deliveries.length > 0) this.after = Math.min(...deliveries.map(({ page }) => page.upTo));
+    // The next page is also for those who have joined during this read.
+    for (const { position } of this.#readers.keys()) this.after = Math.min(this.after, position.after);
+    // The frames are written before this.
+    await new Promise<void>((resolve) => void timers.soon(resolve));
+    const tookMs = now() - beganMs;
+    if (tookMs > NOTABLE_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
+  }
+
+  #deliver({ page, readers }: Delivery, from: number): void {
+    const all = encodeValue(page.rows, "rows");
+    /** By the id that a browser has given its `follow`. Pages that run the same code choose the same. */
+    const frames = new Map<number, Uint8Array>();
+    // Without a stamp, the read of its own that each reader has made holds for every state.
+    for (const reader of page.stamp === undefined ? this.#readers.keys() : readers) {
+      const release = this.#readers.get(reader);
+      if (release === undefined || reader.stamp !== page.stamp) continue;
+      const { outlet, position } = reader;
+      const { after } = position;
+      if (after >= page.upTo) continue;
+      if (outlet.isBlocked) release();
+      else if (after === from && (position.born || page.born) === page.born) {
+        const reply = advance(reader, page, all);
+        if (!frames.has(reply.id)) frames.set(reply.id, frameOf(reply));
+        outlet.send(reply, frames.get(reply.id));
+      } else {
+        const rows = page.rows.filter(([key]) => key > after);
+        outlet.send(advance(reader, page, encodeValue(rows, "rows")));
+      }
+    }
+  }
+}

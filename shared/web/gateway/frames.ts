@@ -1,0 +1,67 @@
+/**
+ * Writes the replies of one connection as WebSocket frames (RFC 6455, 5.2), past the package `ws`. So the same bytes can
+ * serve many connections, and all frames of one turn leave with one system call.
+ *
+ * Invariant: only whole frames are written, so the control frames that `ws` writes itself cannot tear one.
+ */
+import type { Duplex } from "node:stream";
+import type { Timers } from "../../env/env.js";
+import { encodeValue } from "../../objects/value.js";
+import type { Reply } from "../browser/protocol.js";
+
+/** The last frame of a binary message. */
+const FINAL_BINARY = 0x82;
+const LENGTH_16 = 126;
+const LENGTH_64 = 127;
+/** This much is written at once, so that the socket's own buffer tells whether the browser keeps up. */
+const GATHERED_BYTES_MAX = 16 * 1024;
+
+export function frameOf(reply: Reply): Uint8Array {
+  const payload = encodeValue(reply, "a reply");
+  const { length } = payload;
+  const headBytes = length < LENGTH_16 ? 2 : length <= 0xffff ? 4 : 10;
+  const frame = Buffer.allocUnsafe(headBytes + length);
+  frame[0] = FINAL_BINARY;
+  frame[1] = headBytes === 2 ? length : headBytes === 4 ? LENGTH_16 : LENGTH_64;
+  if (headBytes === 4) frame.writeUInt16BE(length, 2);
+  if (headBytes === 10) frame.writeBigUInt64BE(BigInt(length), 2);
+  frame.set(payload, headBytes);
+  return frame;
+}
+
+/** The encoded reply in a frame of `frameOf`. */
+export function payloadOf(frame: Uint8Array): Uint8Array {
+  return frame.subarray(frame[1] === LENGTH_64 ? 10 : frame[1] === LENGTH_16 ? 4 : 2);
+}
+
+export class FrameWriter {
+  readonly #socket: Duplex;
+  readonly #timers: Pick<Timers, "soon">;
+  readonly #isOpen: () => boolean;
+  #frames: Uint8Array[] = [];
+  #bytes = 0;
+
+  /** `isOpen` is false once a closing frame may have left, which no other frame may follow. */
+  constructor(socket: Duplex, timers: Pick<Timers, "soon">, isOpen: () => boolean) {
+    this.#socket = socket;
+    this.#timers = timers;
+    this.#isOpen = isOpen;
+  }
+
+  /** `frame` must never change. */
+  write(frame: Uint8Array): void {
+    this.#frames.push(frame);
+    this.#bytes += frame.length;
+    if (this.#bytes >= GATHERED_BYTES_MAX) this.flush();
+    else if (this.#frames.length === 1) this.#timers.soon(this.flush);
+  }
+
+  readonly flush = (): void => {
+    const frames = this.#frames;
+    const [first] = frames;
+    if (first === undefined) return;
+    this.#frames = [];
+    this.#bytes = 0;
+    if (this.#isOpen()) this.#socket.write(frames.length === 1 ? first : Buffer.concat(frames));
+  };
+}

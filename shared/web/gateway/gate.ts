@@ -1,0 +1,164 @@
+/**
+ * Admits the connections of browsers, and keeps asking who they are.
+ *
+ * Invariants: no message is read before `authenticate` has named the caller. A connection has one name; it is closed
+ * when `authenticate` returns another name or none, or fails.
+ */
+import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
+import { type WebSocket, WebSocketServer } from "ws";
+import { errorText } from "../../errors.js";
+import { isRefusal } from "../../objects/refusal.js";
+import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
+import { CLOSE, Connection, closeSocket } from "./connection.js";
+import { Feeds } from "./feeds.js";
+import { isAllowedOrigin, refuseUpgrade } from "./handshake.js";
+import type { Context } from "./route.js";
+import { Watches } from "./watches.js";
+
+const AUTHENTICATE_MS = 10_000;
+const NAME_CHARS_MAX = 256;
+const SHOWN_CHARS_MAX = 200;
+
+/** A name, or why there is none. */
+type Verdict = { readonly caller: string } | "login" | "authenticate";
+
+export class Gate {
+  readonly #context: Context;
+  readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
+  readonly #sockets: WebSocketServer;
+  /** The browsers of each caller, with the requests that opened them. */
+  readonly #connections = new Map<string, Map<Connection, IncomingMessage>>();
+  /** Connections that wait for `authenticate`. */
+  readonly #waiting = new Set<Duplex>();
+  #rechecks = 0;
+  readonly #stopping: AbortSignal;
+  /** Resolves when `stopping` has aborted, and all connections are closed. */
+  readonly closed: Promise<void>;
+
+  constructor(context: Context, stopping: AbortSignal) {
+    this.#stopping = stopping;
+    this.#context = context;
+    this.#shared = { feeds: new Feeds(context), watches: new Watches(context) };
+    const maxPayload = context.settings.limits.messageBytes;
+    this.#sockets = new WebSocketServer({ noServer: true, maxPayload, handleProtocols: () => PROTOCOL });
+    this.closed = new Promise((resolve) => this.#sockets.once("close", resolve));
+    if (stopping.aborted) this.#close();
+    else stopping.addEventListener("abort", () => this.#close());
+  }
+
+  async admit(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    if (!this.#passes(request, socket)) return;
+    const rechecks = this.#rechecks;
+    this.#waiting.add(socket);
+    const verdict = await this.#authenticate(request);
+    this.#waiting.delete(socket);
+    // A browser cannot see the status of HTTP, so a refusal is the close code of an accepted WebSocket.
+    this.#sockets.handleUpgrade(request, socket, head, (webSocket) => {
+      const caller = this.#callerOf(verdict, webSocket);
+      if (caller === undefined) return;
+      const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
+      this.#keep(connection, request);
+      // The user may have logged out after `authenticate` had looked.
+      if (rechecks !== this.#rechecks) void this.#recheck(connection, request);
+    });
+  }
+
+  async recheck(caller?: string): Promise<void> {
+    this.#rechecks += 1;
+    const groups = caller === undefined ? [...this.#connections.values()] : [this.#connections.get(caller) ?? []];
+    await Promise.all(
+      groups.flatMap((connections) =>
+        [...connections].map(([connection, request]) => this.#recheck(connection, request)),
+      ),
+    );
+  }
+
+  #close(): void {
+    for (const socket of this.#waiting) socket.destroy();
+    for (const connections of this.#connections.values())
+      for (const connection of connections.keys()) connection.close(CLOSE.stopping, "the server stops");
+    this.#sockets.close();
+  }
+
+  #passes(request: IncomingMessage, socket: Duplex): boolean {
+    const { settings, monitor } = this.#context;
+    const { origin, host, "sec-websocket-protocol": protocols = "" } = request.headers;
+    if (this.#stopping.aborted) refuseUpgrade(socket, 503);
+    else if (!isAllowedOrigin(request, settings.origins)) {
+      monitor.stats.refused.origin += 1;
+      const fields = { origin: origin?.slice(0, SHOWN_CHARS_MAX), host: host?.slice(0, SHOWN_CHARS_MAX) };
+      monitor.warn(
+        "a page of another origin was refused: if it is yours, pass Host on in the proxy, or set origins",
+        fields,
+      );
+      refuseUpgrade(socket, 403, "pages of other origins may not connect");
+    } else if (!protocols.split(",").some((protocol) => protocol.trim() === PROTOCOL)) {
+      monitor.stats.refused.protocol += 1;
+      refuseUpgrade(socket, 400, `expected the protocol ${PROTOCOL}: connect with drumline/browser`);
+    } else return true;
+    return false;
+  }
+
+  /** Closes the connection, unless it returns a name. */
+  #callerOf(verdict: Verdict, webSocket: WebSocket): string | undefined {
+    const { settings, monitor, env } = this.#context;
+    const { connectionsPerCaller } = settings.limits;
+    const refuse = (kind: keyof typeof monitor.stats.refused, code: number, reason: string): undefined => {
+      monitor.stats.refused[kind] += 1;
+      closeSocket(webSocket, { code, reason }, env);
+    };
+    if (verdict === "login") return refuse(verdict, CLOSE_NOT_LOGGED_IN, "not logged in");
+    if (verdict === "authenticate") return refuse(verdict, CLOSE.later, "the login cannot be checked");
+    const { caller } = verdict;
+    if ((this.#connections.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;
+    monitor.warn("a page was refused at the limit connectionsPerCaller", { caller, connectionsPerCaller });
+    return refuse("connectionsPerCaller", CLOSE.later, "this user has too many connections");
+  }
+
+  #keep(connection: Connection, request: IncomingMessage): void {
+    const { settings, monitor, env } = this.#context;
+    const connections = this.#connections.get(connection.caller) ?? new Map<Connection, IncomingMessage>();
+    this.#connections.set(connection.caller, connections.set(connection, request));
+    monitor.stats.pages += 1;
+    const timer = env.timers.every(settings.recheckMs, () => void this.#recheck(connection, request));
+    connection.signal.addEventListener("abort", () => {
+      timer.cancel();
+      monitor.stats.pages -= 1;
+      connections.delete(connection);
+      if (connections.size === 0) this.#connections.delete(connection.caller);
+    });
+  }
+
+  /** The browser connects again, and learns then whether it is refused: its cookie may have been renewed meanwhile. */
+  async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
+    const verdict = await this.#authenticate(request);
+    if (typeof verdict === "object" && verdict.caller === connection.caller) connection.authorizeAgain();
+    else connection.cutOff("login", "the login has ended");
+  }
+
+  /** Never rejects. */
+  async #authenticate(request: IncomingMessage): Promise<Verdict> {
+    const { settings, monitor, env } = this.#context;
+    let cancel = (): void => {};
+    try {
+      const caller = await new Promise((resolve, reject) => {
+        const timer = env.timers.after(AUTHENTICATE_MS, () => reject(new Error(`no answer in ${AUTHENTICATE_MS} ms`)));
+        cancel = () => timer.cancel();
+        // Middleware keeps the session on the request. Each check gets a view of its own, and so looks it up anew.
+        Promise.resolve(settings.authenticate(Object.create(request))).then(resolve, reject);
+      });
+      if (caller === undefined || caller === null || caller === false || caller === "") return "login";
+      if (typeof caller === "string" && caller.length <= NAME_CHARS_MAX && caller.isWellFormed()) return { caller };
+      throw new Error(
+        `its result must be a well-formed string of up to ${NAME_CHARS_MAX} characters, and is of type ${typeof caller}`,
+      );
+    } catch (error) {
+      if (isRefusal(error)) return "login";
+      monitor.warn("authenticate failed", { error: errorText(error) });
+      return "authenticate";
+    } finally {
+      cancel();
+    }
+  }
+}

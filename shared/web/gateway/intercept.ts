@@ -1,0 +1,98 @@
+/**
+ * Takes the requests of one path from an HTTP server, before any listener sees them. A listener could not do that,
+ * because all others would answer too: most WebSocket libraries accept or destroy every upgrade.
+ *
+ * Invariant: all other requests go as they would without this file. So the server keeps no `upgrade` listener of ours.
+ * While it has one, Node emits no `request` for `Upgrade: h2c`, and libraries leave unknown paths to that listener.
+ */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Server } from "node:net";
+import type { Duplex } from "node:stream";
+import { invalid } from "../../codec/arguments.js";
+
+/** The server has the set of its attached paths under this key, for all copies of this package. */
+const PATHS = Symbol.for("drumline.attachedPaths");
+
+export interface Handlers {
+  onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
+  onClientRequest(request: IncomingMessage, response: ServerResponse): void;
+}
+
+/** Returns true to make Node emit `upgrade` for the request. It must then add a listener for that. */
+type Claim = (request: IncomingMessage) => boolean;
+
+/**
+ * Takes the WebSockets of the path, and GET and HEAD of `client.js` below it. Returns the function that ends it. Throws
+ * DL_ERR_INVALID_ARGUMENT if the path is taken.
+ */
+export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: Handlers): () => void {
+  if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });
+  const paths: Set<string> = Reflect.get(server, PATHS);
+  if (paths.has(path)) throw invalid(`the path ${path} of this server is already attached`);
+  paths.add(path);
+  const clientPath = `${path.replace(/\/$/, "")}/client.js`;
+  let isActive = true;
+  const isPage = (request: IncomingMessage): boolean =>
+    isActive &&
+    request.method === "GET" &&
+    pathOf(request) === path &&
+    request.headers.upgrade?.toLowerCase() === "websocket";
+  const stopClaiming = claimUpgrades(server, (request) => {
+    if (!isPage(request)) return false;
+    // Node emits the upgrade before it reads another request.
+    server.once("upgrade", onUpgrade);
+    return true;
+  });
+  const before = server.emit;
+  const emit = (event: string, ...args: unknown[]): boolean => {
+    const request = args[0] as IncomingMessage;
+    const isRead = isActive && event === "request" && (request.method === "GET" || request.method === "HEAD");
+    if (isRead && pathOf(request) === clientPath) onClientRequest(request, args[1] as ServerResponse);
+    else if (event === "upgrade" && isPage(request)) {
+      server.off("upgrade", onUpgrade);
+      onUpgrade(request, args[1] as Duplex, args[2] as Buffer);
+    } else return Reflect.apply(before, server, [event, ...args]);
+    return true;
+  };
+  server.emit = emit;
+  return () => {
+    isActive = false;
+    paths.delete(path);
+    stopClaiming();
+    if (server.emit === emit) server.emit = before;
+  };
+}
+
+function pathOf({ url = "" }: IncomingMessage): string {
+  return url.split("?", 1)[0] ?? "";
+}
+
+/** Calls `claim` just before Node decides whether a request is an upgrade. Returns the function that ends it. */
+function claimUpgrades(server: Server, claim: Claim): () => void {
+  const before: unknown = Reflect.get(server, "shouldUpgradeCallback");
+  if (typeof before !== "function") return claimInParsers(server, claim);
+  const decide: Claim = (request) => claim(request) || Reflect.apply(before, server, [request]);
+  Reflect.set(server, "shouldUpgradeCallback", decide);
+  return () => {
+    if (Reflect.get(server, "shouldUpgradeCallback") === decide) Reflect.set(server, "shouldUpgradeCallback", before);
+  };
+}
+
+/**
+ * For the versions of Node without `shouldUpgradeCallback`. They decide in `onIncoming` of the connection's parser, by
+ * the number of listeners. Connections that are open already are left out: a browser opens a new one for a WebSocket.
+ */
+function claimInParsers(server: Server, claim: Claim): () => void {
+  const onConnection = (socket: Duplex): void => {
+    const parser: { onIncoming(request: IncomingMessage, ...rest: unknown[]): unknown } | null | undefined =
+      Reflect.get(socket, "parser");
+    if (parser === undefined || parser === null) return;
+    const { onIncoming } = parser;
+    parser.onIncoming = (request, ...rest) => {
+      if (Reflect.get(request, "upgrade") === true) claim(request);
+      return onIncoming.call(parser, request, ...rest);
+    };
+  };
+  server.on("connection", onConnection).on("secureConnection", onConnection);
+  return () => void server.off("connection", onConnection).off("secureConnection", onConnection);
+}

@@ -1,0 +1,48 @@
+/** The counters and warnings of one `attach`. Warnings are rate-limited, so that no page can flood the log. */
+import type { Env, Logger } from "../../env/env.js";
+import { LogRateLimit } from "../../env/log-rate-limit.js";
+
+/** The counts of one `attach`. The first three are present values, and all others only rise. */
+export interface PageStats {
+  /** Open connections. */
+  pages: number;
+  /** Open watches and `follow` loops of pages. */
+  watches: number;
+  /** Watches on the hosts that serve them. */
+  upstreams: number;
+  /** Calls that pages have sent. */
+  calls: number;
+  /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is not an error. */
+  failures: Record<string, number>;
+  /** Connections that were not accepted. `authenticate` counts those for which that function threw or hung. */
+  refused: Record<"origin" | "protocol" | "login" | "authenticate" | "connectionsPerCaller", number>;
+  /** Connections that the server has ended, by the limit or another reason. */
+  cutOff: Record<
+    "messageBytes" | "messagesPerSecond" | "openCalls" | "unreadBytes" | "malformed" | "silent" | "login",
+    number
+  >;
+}
+
+export class Monitor {
+  readonly stats: PageStats = {
+    pages: 0,
+    watches: 0,
+    upstreams: 0,
+    calls: 0,
+    failures: {},
+    refused: { origin: 0, protocol: 0, login: 0, authenticate: 0, connectionsPerCaller: 0 },
+    cutOff: { messageBytes: 0, messagesPerSecond: 0, openCalls: 0, unreadBytes: 0, malformed: 0, silent: 0, login: 0 },
+  };
+  readonly #logger: Pick<Logger, "warn">;
+  readonly #rate: LogRateLimit;
+
+  constructor(logger: Pick<Logger, "warn">, { now }: Pick<Env, "now">) {
+    this.#logger = logger;
+    this.#rate = new LogRateLimit(now);
+  }
+
+  /** Each message is logged once a minute, so it must hold no text of a page. That belongs in `fields`. */
+  warn(message: string, fields: object): void {
+    if (this.#rate.due(message)) this.#logger.warn(fields, message);
+  }
+}

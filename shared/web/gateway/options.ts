@@ -1,0 +1,124 @@
+/** The options of `attach`, and their checks. */
+
+import type { IncomingMessage } from "node:http";
+import { invalid } from "../../codec/arguments.js";
+import { ORIGIN_FORM, parseOrigin } from "../../codec/origins.js";
+import type { Logger } from "../../env/env.js";
+import { optionsOf } from "../../objects/collection.js";
+import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
+import { shown } from "../../objects/order.js";
+
+/** What one connection of a page may do. The client keeps the first three by itself. */
+export interface PageLimits {
+  /** Size of one message, which holds the arguments of a call. Default 1 MiB. */
+  readonly messageBytes: number;
+  /** A page may save up for five seconds, and a message counts once more for each 16 KiB. Default 100. */
+  readonly messagesPerSecond: number;
+  /** Calls that wait for their answers. Default 64. */
+  readonly openCalls: number;
+  /** Open watches and `follow` loops. One more fails with DL_ERR_SYSTEM_BUSY. Default 64. */
+  readonly watches: number;
+  /** Bytes that wait in this server's memory because the page does not read them. Default 8 MiB. */
+  readonly unreadBytes: number;
+  /** Connections to this server under one name. Default 100. */
+  readonly connectionsPerCaller: number;
+}
+
+/** What `authenticate` returns: the name of the user, or nothing for a request without a login. */
+export type Login = string | undefined | null | false;
+
+/** What pages may reach through `attach`, and who they are. */
+export interface AttachOptions {
+  /** Path of the WebSocket, such as "/objects". The client is served below it, as `client.js`. */
+  readonly path: string;
+  /** The types that pages may call. Each needs `authorize`. */
+  readonly types: readonly ObjectDefinition[];
+  /**
+   * Returns the name that objects see as `caller`. No name, or a thrown `Refusal`, refuses the page. After any other
+   * exception the page tries again. It is asked again with the same request for as long as the connection is open.
+   */
+  readonly authenticate: (request: IncomingMessage) => Login | PromiseLike<Login>;
+  /** Origins whose pages may connect besides the server's own, such as `https://app.example`. */
+  readonly origins?: readonly string[] | undefined;
+  /** Limits that differ from the defaults. */
+  readonly limits?: Partial<PageLimits> | undefined;
+  /** Interval at which `authenticate` is asked again, in milliseconds. Default 60,000. */
+  readonly recheckMs?: number | undefined;
+  /** Interval of heartbeats in milliseconds. Keep it below the idle timeout of a proxy. Default 15,000. */
+  readonly heartbeatMs?: number | undefined;
+  /** Gets each kind of failure at most once a minute; a pino logger fits. Default: warnings of the process. */
+  readonly logger?: Pick<Logger, "warn"> | undefined;
+}
+
+/** Checked options, with their defaults. */
+export interface Settings extends Pick<AttachOptions, "path" | "authenticate"> {
+  readonly types: ReadonlyMap<string, ObjectDefinition>;
+  readonly origins: readonly string[];
+  readonly limits: PageLimits;
+  readonly recheckMs: number;
+  readonly heartbeatMs: number;
+  readonly logger: Pick<Logger, "warn">;
+}
+
+const LIMITS: PageLimits = {
+  messageBytes: 1024 * 1024,
+  messagesPerSecond: 100,
+  openCalls: 64,
+  watches: 64,
+  unreadBytes: 8 * 1024 * 1024,
+  // Times `watches`, this stays below the watches that a host serves.
+  connectionsPerCaller: 100,
+};
+const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
+/** Timers and the package `ws` take 32 bits, and a page multiplies the interval of heartbeats. */
+const NUMBER_MAX = 2 ** 29;
+
+const processWarnings: Pick<Logger, "warn"> = {
+  warn: (fields, message) => process.emitWarning(`${message} ${JSON.stringify(fields)}`, "DrumlineWarning"),
+};
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function settingsOf(options: AttachOptions): Settings {
+  optionsOf(options, "attach", NAMES);
+  const { path, authenticate, origins = [], limits = {}, logger = processWarnings } = options;
+  const { recheckMs = 60_000, heartbeatMs = 15_000 } = options;
+  if (typeof path !== "string" || !/^\/(?!\/)[^?#\\]*$/.test(path)) {
+    throw invalid(`path of attach is ${JSON.stringify(path)}, expected one such as "/objects"`);
+  }
+  if (typeof authenticate !== "function") {
+    throw invalid("attach needs authenticate, a function that returns the name of the user of a request");
+  }
+  if (!Array.isArray(origins)) throw invalid(`origins of attach is ${shown(origins)}, expected a list`);
+  if (typeof logger?.warn !== "function") throw invalid("logger of attach has no method warn");
+  const given = Object.entries(optionsOf(limits, "limits", Object.keys(LIMITS))).filter(([, n]) => n !== undefined);
+  for (const [name, value] of [...given, ...Object.entries({ recheckMs, heartbeatMs })]) {
+    if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= NUMBER_MAX) continue;
+    throw invalid(`${name} of attach is ${shown(value)}, expected a whole number from 1 to ${NUMBER_MAX}`);
+  }
+  return {
+    // As a browser sends it, with escapes.
+    path: new URL(path, "http://server").pathname,
+    types: typesOf(options.types),
+    origins: origins.map(originOf),
+    limits: { ...LIMITS, ...Object.fromEntries(given) },
+    authenticate,
+    recheckMs,
+    heartbeatMs,
+    logger,
+  };
+}
+
+function typesOf(types: unknown): Settings["types"] {
+  if (!Array.isArray(types) || types.length === 0 || !types.every(isObjectDefinition)) {
+    throw invalid("types of attach must be a list of definitions, such as [Room]");
+  }
+  const open = types.find(({ authorize }) => authorize === undefined);
+  if (open === undefined) return new Map(types.map((type) => [type.name, type]));
+  throw invalid(`${open.name} has no authorize, so every user could call all its objects: add one to its definition`);
+}
+
+function originOf(text: unknown): string {
+  const origin = typeof text === "string" ? parseOrigin(text) : undefined;
+  if (origin === undefined) throw invalid(`origins of attach has ${JSON.stringify(text)}, expected ${ORIGIN_FORM}`);
+  return origin;
+}

@@ -1,0 +1,26 @@
+/** What the connections of browsers need of the client of the objects, and of each other. */
+import type { Env } from "../../env/env.js";
+import type { FollowTransport } from "../../objects/follow.js";
+import type { Message } from "../../objects/message.js";
+import type { CallId, ObjectAnswer } from "../../objects/port.js";
+import type { Monitor } from "./monitor.js";
+import type { Settings } from "./options.js";
+
+/** Reaches the hosts in the name of one user. */
+export interface CallerRoute extends FollowTransport {
+  call(call: Message, id: CallId, limit: { timeoutMs: number; signal: AbortSignal }): Promise<ObjectAnswer>;
+}
+
+export interface BrowserRoute {
+  /** The time of the hosts in milliseconds since 1970. */
+  time(): number;
+  as(caller: string): CallerRoute;
+}
+
+/** What all connections of one `attach` share. */
+export interface Context {
+  readonly settings: Settings;
+  readonly route: BrowserRoute;
+  readonly monitor: Monitor;
+  readonly env: Pick<Env, "now" | "timers" | "random">;
+}

@@ -1,0 +1,95 @@
+/**
+ * Serves the watches of browsers. Equal watches of one caller share an upstream; those of different callers never do,
+ * because a query sees `caller`. A browser that is slow skips answers.
+ *
+ * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
+ * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize`
+ * again only if it uses the state, and it may rest on something else.
+ */
+import { createHash } from "node:crypto";
+import { OpError } from "../../errors.js";
+import type { Message } from "../../objects/message.js";
+import type { ObjectAnswer } from "../../objects/port.js";
+import { decodeWatchAnswer } from "../../objects/watch-codec.js";
+import type { Outlet } from "./outlet.js";
+import type { Context } from "./route.js";
+
+interface Shared {
+  readonly readers: Set<Outlet>;
+  /** Undefined until the next reader that runs begins one. */
+  upstream: AbortController | undefined;
+  /** Of the present upstream. */
+  newest: ObjectAnswer | { readonly error: unknown } | undefined;
+}
+
+export class Watches {
+  readonly #context: Context;
+  readonly #shared = new Map<string, Shared>();
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Resolves when the browser has left. */
+  async serve(caller: string, { type, key, name, args }: Message, outlet: Outlet): Promise<void> {
+    const id = createHash("sha256")
+      .update(JSON.stringify([caller, type, key, name]))
+      .update(args)
+      .digest("base64");
+    const shared = this.#shared.get(id) ?? { readers: new Set(), upstream: undefined, newest: undefined };
+    this.#shared.set(id, shared);
+    shared.readers.add(outlet);
+    outlet.authorizeAgain = () => dropUpstream(shared);
+    dropUpstream(shared);
+    try {
+      for (let sent: ObjectAnswer | undefined; outlet.isOpen; ) {
+        if (shared.upstream === undefined) void this.#read(shared, caller, { type, key, name, args });
+        const { newest } = shared;
+        if (newest !== undefined && "error" in newest) throw newest.error;
+        if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
+        else {
+          const { value, refusal } = newest;
+          // A new upstream begins with the present answer, which the browser mostly has.
+          const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
+          sent = newest;
+          if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });
+        }
+      }
+    } finally {
+      shared.readers.delete(outlet);
+      if (shared.readers.size === 0) {
+        shared.upstream?.abort();
+        this.#shared.delete(id);
+      }
+    }
+  }
+
+  async #read(shared: Shared, caller: string, query: Message): Promise<void> {
+    const { route, monitor } = this.#context;
+    shared.upstream = new AbortController();
+    const { signal } = shared.upstream;
+    const publish = (newest: Shared["newest"]): void => {
+      if (signal.aborted) return;
+      shared.newest = newest;
+      for (const reader of shared.readers) reader.wake();
+    };
+    monitor.stats.upstreams += 1;
+    try {
+      for await (const { value, index } of route.as(caller).watch(query, signal))
+        publish(decodeWatchAnswer(value, index));
+      publish({ error: new OpError("DL_ERR_CLOSED") });
+    } catch (error) {
+      publish({ error });
+    } finally {
+      monitor.stats.upstreams -= 1;
+    }
+  }
+}
+
+/** No reader gets another answer before a new upstream has passed `authorize`. */
+function dropUpstream(shared: Shared): void {
+  shared.upstream?.abort();
+  shared.upstream = undefined;
+  shared.newest = undefined;
+  for (const reader of shared.readers) reader.wake();
+}

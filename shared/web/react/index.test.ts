@@ -1,0 +1,107 @@
+/** Tests the types of the hooks, rendering on a server, and the stores. test/e2e/react.long.test.ts has a browser. */
+import assert from "node:assert/strict";
+import { after, type TestContext, test } from "node:test";
+import { createElement } from "react";
+import { renderToString } from "react-dom/server";
+import { open } from "../../../deploy/server/index.js";
+import { collection, defineObject } from "../../../nodehost/objects.js";
+import { pageOf, socketsOf, userOf, webServer } from "../../../test/kit/pages.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import type { CursorRow } from "../../objects/follow.js";
+import { connect } from "../browser/index.js";
+import { type FollowResult, useConnection, useFollow, useWatch } from "./index.js";
+import { followSource } from "./sources.js";
+import { snapshotOf, subscribe } from "./stores.js";
+
+const Room = defineObject("room", {
+  initial: () => ({ count: 0 }),
+  collections: { messages: collection<string, number>({ follow: true }) },
+  authorize: (caller) => caller !== "eve",
+  commands: {
+    say: ({ collections }, text: string) => collections.messages.append(text),
+    clear: ({ remove }) => remove(),
+  },
+  queries: { times: ({ state }, factor: number) => state.count * factor },
+});
+type Room = typeof Room;
+
+const drumline = await open({ objects: [Room], data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
+after(() => drumline.close());
+
+const render = (component: () => unknown): string => renderToString(createElement(() => String(component())));
+
+test("a server renders the hooks empty, and their types come from the handle", () => {
+  const client = connect("/objects");
+  const room = client.object<Room>("room", "a");
+  const html = render(() => {
+    const value: number | undefined = useWatch(room, "times", 2).value;
+    const texts: string[] = useFollow(room, "messages", { last: 5 }).rows.map((row) => row.value);
+    // @ts-expect-error: the argument is a number
+    useWatch(room, "times", "2");
+    // @ts-expect-error: a command cannot be watched
+    useWatch(room, "clear");
+    // @ts-expect-error: there is no such collection
+    useFollow(room, "massages");
+    // @ts-expect-error: the answer is a number
+    useWatch(room, "times", 2).value satisfies string | undefined;
+    const { state, reason, caller } = useConnection(client);
+    return [value, texts.length, state, reason, caller];
+  });
+  assert.equal(html, ",0,connecting,,");
+});
+
+test("a hook says what is wrong with its arguments", () => {
+  const room = connect("/objects").object<Room>("room", "a");
+  assert.throws(() => render(() => useWatch(drumline.object(Room, "a"), "times", 1)), /handle .* drumline\/browser/);
+  assert.throws(() => render(() => useWatch(room, "times", NaN)), /arguments of room.times\[0\] is NaN/);
+  assert.throws(() => render(() => useFollow(room, "messages", { first: 1 } as never)), /the option first/);
+  assert.throws(() => render(() => useFollow(room, "messages", 50 as never)), /the option 50/);
+  assert.throws(() => render(() => useConnection(undefined as never)), /needs the client/);
+});
+
+async function follow(t: TestContext, key: string, start: { after?: number; last?: number }) {
+  const { server, url } = await webServer(t);
+  const attachment = drumline.attach(server, { path: "/objects", types: [Room], authenticate: userOf });
+  t.after(() => attachment.close());
+  let user = "ann";
+  const page = pageOf(t, url, "", { WebSocket: socketsOf(() => user) });
+  const sourceOf = () => followSource((from) => page.follow("room", key, "messages", from), start);
+  t.after(subscribe(page, "id", sourceOf, () => {}));
+  const shown = (): string => {
+    const { rows = [], error } = (snapshotOf(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
+    return [...rows.map(({ value }) => value), ...(error === undefined ? [] : [Object(error).code])].join();
+  };
+  return {
+    room: drumline.object(Room, key),
+    shows: (expected: string) => eventually(`it shows "${expected}"`, () => shown() === expected),
+    logIn(name: string): void {
+      user = name;
+      page.reconnect();
+    },
+  };
+}
+
+test("a store goes on behind its last row after a refusal, and forgets the rows of another user", async (t) => {
+  await drumline.object(Room, "users").say("a");
+  const { room, shows, logIn } = await follow(t, "users", { last: 1 });
+  await shows("a");
+  logIn("");
+  await shows("a,DL_ERR_NOT_LOGGED_IN");
+  for (const text of ["b", "c"]) await room.say(text);
+  logIn("ann");
+  await shows("a,b,c");
+  logIn("eve");
+  await shows("DL_ERR_NOT_AUTHORIZED");
+  logIn("bob");
+  await shows("c");
+});
+
+test("a store begins anew when its object is replaced, unless the page has earlier rows", async (t) => {
+  for (const text of ["a", "b"]) await drumline.object(Room, "replaced").say(text);
+  const [all, rest] = [await follow(t, "replaced", {}), await follow(t, "replaced", { after: 1 })];
+  await Promise.all([all.shows("a,b"), rest.shows("b")]);
+  await all.room.clear();
+  await all.room.say("new");
+  await Promise.all([all.shows("new"), rest.shows("b,DL_ERR_OBJECT_REPLACED")]);
+});
