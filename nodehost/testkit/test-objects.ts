@@ -37,6 +37,7 @@ import {
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import { checkKeysOptions, type OnSlip, Slips, splitCaller } from "../../shared/objects/slips.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
@@ -46,7 +47,7 @@ import { Application } from "../objects/run/application.js";
 import type { EffectHost } from "../objects/run/effect-host.js";
 import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { LEVEL_4, levelEntry } from "../objects/state/entry.js";
+import { levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 import { keysBothWays } from "./test-keys.js";
 import { pageRoute } from "./test-pages.js";
@@ -142,7 +143,7 @@ export class TestObjects extends Administration implements ObjectClient {
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
-    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_4) }]);
+    this.#machine.update([{ index: 1, cmd: levelEntry(FEATURE_LEVEL) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -434,7 +435,7 @@ export class TestObjects extends Administration implements ObjectClient {
       budgets: FIXED_BUDGETS,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
       time: () => this.#nowMs,
-      level: () => LEVEL_4,
+      level: () => FEATURE_LEVEL,
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},

@@ -3,13 +3,13 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
-import { versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { LEVEL_3, LEVEL_4, levelEntry } from "../state/entry.js";
+import { LEVEL_3, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { FROZEN } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
@@ -103,7 +103,7 @@ export async function commit(
 
 /** The highest feature level to which this host may raise the shard. */
 export function reachableLevel(replica: ReplicaPort): number {
-  return Math.min(replica.level(), LEVEL_4);
+  return Math.min(replica.level(), FEATURE_LEVEL);
 }
 
 /** Raises the shard as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */

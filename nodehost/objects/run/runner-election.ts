@@ -14,8 +14,9 @@
  */
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { LEVEL_4, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
+import { levelEntry, type Versions, versionsEntry } from "../state/entry.js";
 import { isInherited } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { versionsOf } from "./declarations.js";
@@ -108,7 +109,7 @@ export class RunnerElection {
 
   #canRaise(): boolean {
     const { level } = this.#replica.machine;
-    return level < LEVEL_4 && level < this.#replica.level();
+    return level < FEATURE_LEVEL && level < this.#replica.level();
   }
 
   /**
@@ -163,7 +164,7 @@ export class RunnerElection {
     if (!this.#replica.knowsTime()) return TIME_POLL_MS;
     this.#onChange();
     if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
-    return machine.level < LEVEL_4 ? ROUND_MS : undefined;
+    return machine.level < FEATURE_LEVEL ? ROUND_MS : undefined;
   }
 
   async #announce(): Promise<void> {

@@ -16,7 +16,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { ESTIMATE_BYTES, HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { shardSupports, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { MemoryTable } from "../table/memory-table.js";
 import { Answers } from "./answers.js";
@@ -351,7 +351,7 @@ export abstract class ShardMachine {
 
   /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
   #raise(level: number): void {
-    if (level > LEVEL_4) {
+    if (level > FEATURE_LEVEL) {
       const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
       throw new OpError("DL_ERR_VERSION", what);
     }
