@@ -1,7 +1,8 @@
 /** Says what may be written while the disk is full: commands that only delete, and the entries that keep a shard going. */
 import { EXACT, encodeWith, type Tree, ValueReader } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
-import { EntryKind, OUTCOME_KINDS, readKind } from "../state/entry.js";
+import { OUTCOME_KINDS, readKind } from "../state/entry.js";
+import { ShardMachine } from "../state/machine.js";
 import { type AppliedOutcome, EntryReader, StateChange } from "../state/outcome.js";
 import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
@@ -9,26 +10,6 @@ import type { RowDraft } from "./row-draft.js";
 
 /** What a command that deletes may add to its state and timers, such as a counter and the time of its next run. */
 const BOOKKEEPING_BYTES = 256;
-
-/** Their size is bounded by what the shard holds already. An attempt that was not recorded would be repeated. */
-const UPKEEP_KINDS: readonly number[] = [
-  EntryKind.Delivered,
-  EntryKind.Versions,
-  EntryKind.Level,
-  EntryKind.Hold,
-  EntryKind.Rewind,
-  EntryKind.Suspect,
-  EntryKind.Repair,
-  EntryKind.Sweep,
-  EntryKind.Declare,
-  EntryKind.Census,
-  EntryKind.Fire,
-  EntryKind.FireNamed,
-  EntryKind.Forget,
-  EntryKind.Effects,
-  EntryKind.Thaw,
-  EntryKind.Retire,
-];
 
 /**
  * True if a run changes nothing, or deletes and adds no more than bookkeeping. `state` is the one that it ran on, and
@@ -52,7 +33,7 @@ function sizeOf(state: Tree): number {
 export function addsNothing(entry: Uint8Array): boolean {
   const r = new ValueReader(entry);
   const kind = readKind(r);
-  if (!OUTCOME_KINDS.includes(kind)) return UPKEEP_KINDS.includes(kind);
+  if (!OUTCOME_KINDS.includes(kind)) return ShardMachine.isUpkeep(kind);
   const outcomes = new EntryReader(r, 0, kind, (type) => type);
   for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(storesNothing)) return false;
   return true;

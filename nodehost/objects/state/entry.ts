@@ -1,12 +1,13 @@
 /**
- * The log entries of an object shard. Replicas apply them without the application.
+ * The log entries of an object shard. Replicas apply them without the application. The table in machine.ts has the
+ * feature level and the handler of each kind.
  *
  *   entry      u8 version (1), u8 kind, then by kind:
  *   outcomes   (0) the results of commands: outcome.ts
  *   messages   (1) varint sending shard; varint count, each a varint number and a message
  *   delivered  (2) varint count, numbers of messages that leave the outbox
  *   versions   (3) varint replica; varint count, each a text type and a varint version. Count 0 forgets the replica
- *   level      (4) varint feature level. The following kinds need level 3, because 0.2 would skip them
+ *   level      (4) varint feature level
  *   bound      (5) outcomes whose answers are bound to their callers: outcome.ts
  *   hold       (6) text id, varint end time, u8 state (holds.ts)
  *   rewind     (7) varint sending shard, varint its last number here, varint the lower number that replaces it
@@ -21,13 +22,13 @@
  *   envelopes  (15) as messages, each a varint number and an envelope (task.ts)
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
- *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts. It needs level 4
- *   forget     (19) takes effects that were given up off their list: given-up.ts. It needs level 4
- *   declare    (20) the indexes of a type: data-changes.ts, as are the next two. All three need level 4
+ *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts
+ *   forget     (19) takes effects that were given up off their list: given-up.ts
+ *   declare    (20) the indexes of a type: data-changes.ts, as are the next two
  *   indexPage  (21) the values of a page of objects in some of these indexes
  *   census     (22) counts a page of objects by their versions
- *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts. It needs level 4
- *   freeze     (26) the orders of a split: split.ts, as are the next two. All three need level 4
+ *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts
+ *   freeze     (26) the orders of a split: split.ts, as are the next two
  *   thaw       (27)
  *   retire     (28)
  *   message    text type, text key, text command, bytes of the arguments

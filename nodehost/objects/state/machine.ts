@@ -39,7 +39,6 @@ import {
   FIRST_LEVEL,
   LEVEL_3,
   LEVEL_4,
-  OUTCOME_KINDS,
   readKind,
   readLevel,
   readVersions,
@@ -63,15 +62,7 @@ import {
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
-import {
-  afterOrder,
-  appliesWhileFrozen,
-  FROZEN,
-  isRetired,
-  NEVER_SPLIT,
-  SplitPhase,
-  type SplitState,
-} from "./split.js";
+import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
 import { readObject, type Stored } from "./stored-object.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -81,6 +72,33 @@ const ALL_APPLIED: Result = { value: 0 };
 /** The result of a delivery to a shard that holds. */
 export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
+
+/** How replicas apply one kind of entry. Only `isUpkeep` may change after a release, because no replica applies it. */
+interface EntryRule {
+  /** A shard below this feature level takes the entry for malformed. */
+  readonly level: number;
+  /**
+   * The entries that a frozen shard applies: "all" change nothing that a child inherits, or seal the shard. "own" are
+   * the deliveries of a draining shard to itself. Default: none.
+   */
+  readonly frozen?: "all" | "own";
+  /**
+   * A full disk takes the entry. Its size is bounded by what the shard holds already, and without it the shard would
+   * stand still or repeat work.
+   */
+  readonly isUpkeep?: true;
+  /** `r` is just after the kind. Returning nothing means `ALL_APPLIED`. */
+  // biome-ignore lint/suspicious/noConfusingVoidType: most handlers call a function that returns void
+  apply(machine: ShardMachine, r: ValueReader, kind: number): Result | void;
+}
+
+const UNKNOWN_KIND: EntryRule = { level: FIRST_LEVEL, apply: () => MALFORMED };
+
+function byKind(rules: Record<keyof typeof EntryKind, EntryRule>): readonly (EntryRule | undefined)[] {
+  const table: EntryRule[] = [];
+  for (const [name, kind] of Object.entries(EntryKind)) table[kind] = rules[name as keyof typeof EntryKind];
+  return table;
+}
 
 /** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
 export interface MachineListener extends TaskListener {
@@ -223,53 +241,68 @@ export abstract class ShardMachine {
     return entries.map((entry) => this.#apply(entry));
   }
 
+  /** The compiler demands a row for each kind of entry. entry.ts has their bytes. */
+  static readonly #ENTRIES = byKind({
+    Outcomes: { level: FIRST_LEVEL, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    BoundOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    DataOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    TaskOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    AlarmOutcomes: { level: LEVEL_4, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+
+    Messages: { level: FIRST_LEVEL, frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
+    Envelopes: { level: LEVEL_3, frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSentEnvelope)) },
+    Rewind: { level: LEVEL_3, frozen: "own", isUpkeep: true, apply: (m, r) => m.#rewind(r) },
+    Delivered: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#delivered(r) },
+    Hold: { level: LEVEL_3, frozen: "all", isUpkeep: true, apply: (m, r) => m.#hold(r) },
+
+    Fire: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => fire(m.#taskState(), r.varint()) },
+    FireNamed: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => fireNamed(m.#taskState(), r) },
+    Effects: {
+      level: LEVEL_3,
+      isUpkeep: true,
+      apply: (m, r) => applyAttemptBatch(m.#taskState(), readAttemptBatch(r)),
+    },
+    Suspect: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#tasks.suspect(r.varint(), r.varint()) },
+    Repair: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#repair(r) },
+    Forget: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#forget(r) },
+
+    Stage: { level: LEVEL_3, apply: (m, r) => m.#data.stage(readStage(r)) },
+    Sweep: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#data.sweep(readTexts(r)) },
+    Fill: { level: LEVEL_3, apply: (m, r) => m.#data.fill(readFill(r)) },
+    Declare: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#declare(r) },
+    IndexPage: { level: LEVEL_4, apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
+    Census: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
+
+    Versions: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
+    Level: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
+    Freeze: { level: LEVEL_4, frozen: "all", apply: (m, r, kind) => m.#obey(r, kind) },
+    Thaw: { level: LEVEL_4, frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
+    Retire: { level: LEVEL_4, frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
+  });
+
+  /** True if a full disk takes entries of this kind. */
+  static isUpkeep(kind: number): boolean {
+    return ShardMachine.#ENTRIES[kind]?.isUpkeep === true;
+  }
+
   #apply({ index, cmd }: SmEntry): Result {
     this.#index = index;
     try {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
-      if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
-      if (kind > EntryKind.Effects && this.#level < LEVEL_4) return MALFORMED;
-      if (this.isFrozen && !appliesWhileFrozen(this.#split, kind, r)) return FROZEN;
-      if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind, this.#shared));
-      if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
-      if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
-      if (kind === EntryKind.Repair)
-        return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
-      if (kind === EntryKind.Forget) return this.#forget(r.items(() => r.varint()));
-      if (kind === EntryKind.Delivered) this.#delivered(r.items(() => r.varint()));
-      else if (kind >= EntryKind.Freeze && kind <= EntryKind.Retire) this.#obey(kind, r);
-      else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
-      else if (kind === EntryKind.Level) this.#applyLevel(readLevel(r));
-      else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
-      else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
-      else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
-      else if (kind === EntryKind.Fire) fire(this.#taskState(), r.varint());
-      else if (kind === EntryKind.FireNamed) fireNamed(this.#taskState(), r);
-      else if (kind === EntryKind.Effects) applyAttemptBatch(this.#taskState(), readAttemptBatch(r));
-      else return this.#applyData(kind, r);
-      return ALL_APPLIED;
+      const rule = ShardMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
+      if (this.#level < rule.level) return MALFORMED;
+      if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isOwnDelivery(this.#split, r)))
+        return FROZEN;
+      return rule.apply(this, r, kind) ?? ALL_APPLIED;
     } catch (error) {
       if (error instanceof MalformedError) return MALFORMED;
       throw error;
     }
   }
 
-  #applyData(kind: number, r: ValueReader): Result {
-    const data = this.#data;
-    if (kind === EntryKind.Fill) data.fill(readFill(r));
-    else if (kind === EntryKind.Stage) data.stage(readStage(r));
-    else if (kind === EntryKind.Sweep) data.sweep(readTexts(r));
-    else if (kind === EntryKind.IndexPage) data.indexSets.fill(readIndexPage(r));
-    else if (kind === EntryKind.Census) data.versionCounts.count(r.text());
-    else if (kind === EntryKind.Declare) {
-      const declared = readDeclare(r);
-      data.indexSets.declare(declared.type, declared, declared.checksums);
-    } else return MALFORMED;
-    return ALL_APPLIED;
-  }
-
-  #applyOutcomes(entry: EntryReader): Result {
+  #applyOutcomes(r: ValueReader, kind: number): Result {
+    const entry = new EntryReader(r, this.#index, kind, this.#shared);
     const refused: number[] = [];
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
@@ -290,12 +323,12 @@ export abstract class ShardMachine {
     return ALL_APPLIED;
   }
 
-  #delivered(numbers: readonly number[]): void {
-    for (const number of numbers) this.#outbox.remove(number);
+  #delivered(r: ValueReader): void {
+    for (const number of r.items(() => r.varint())) this.#outbox.remove(number);
     this.#sealIfDrained();
   }
 
-  #obey(kind: number, r: ValueReader): void {
+  #obey(r: ValueReader, kind: number): void {
     const before = this.#split;
     this.#split = afterOrder(before, kind, r, isPaused(this));
     if (this.#split === before) return;
@@ -317,10 +350,21 @@ export abstract class ShardMachine {
     this.#outbox.lastNumber = lastNumber;
   }
 
-  #forget(ids: readonly number[]): Result {
-    if (!shardSupports(this.#level, "givenUpEffects")) return MALFORMED;
-    for (const id of ids) this.#givenUp.remove(id);
-    return ALL_APPLIED;
+  #hold(r: ValueReader): void {
+    this.#holds = withHold(this.#holds, readHold(r));
+  }
+
+  #repair(r: ValueReader): Result {
+    return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
+  }
+
+  #forget(r: ValueReader): void {
+    for (const id of r.items(() => r.varint())) this.#givenUp.remove(id);
+  }
+
+  #declare(r: ValueReader): void {
+    const declared = readDeclare(r);
+    this.#data.indexSets.declare(declared.type, declared, declared.checksums);
   }
 
   #taskState(): TaskState {
@@ -335,7 +379,8 @@ export abstract class ShardMachine {
     };
   }
 
-  #rewind(fromShardId: number, last: number, lower: number): void {
+  #rewind(r: ValueReader): void {
+    const [fromShardId, last, lower] = [r.varint(), r.varint(), r.varint()];
     if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
   }
 
@@ -360,7 +405,8 @@ export abstract class ShardMachine {
     this.listener?.onVersions();
   }
 
-  #announce(replicaId: number, versions: Versions): void {
+  #announce(r: ValueReader): void {
+    const [replicaId, versions] = [r.varint(), readVersions(r)];
     if (versions.size === 0) this.#announced.delete(replicaId);
     else this.#announced.set(replicaId, { index: this.#index, versions });
     this.listener?.onVersions();

@@ -58,23 +58,8 @@ export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
 /** Added to the replicas of a parent in claims and announcements, so that no replica of a child takes one for itself. */
 const INHERITED_RUNNER = 2 ** 52;
 
-/** These change nothing that a child inherits, or they seal the shard. */
-const KINDS_WHILE_FROZEN: readonly number[] = [
-  EntryKind.Delivered,
-  EntryKind.Versions,
-  EntryKind.Level,
-  EntryKind.Hold,
-  EntryKind.Freeze,
-  EntryKind.Thaw,
-  EntryKind.Retire,
-];
-
-/** Each begins with the sending shard. */
-const DELIVERY_KINDS: readonly number[] = [EntryKind.Messages, EntryKind.Envelopes, EntryKind.Rewind];
-
-/** True if a frozen shard applies this entry. `r` is just after its kind, and stays there. */
-export function appliesWhileFrozen(split: SplitState, kind: number, r: ValueReader): boolean {
-  if (!DELIVERY_KINDS.includes(kind)) return KINDS_WHILE_FROZEN.includes(kind);
+/** True if a draining shard has sent this delivery to itself. `r` is at the sending shard, and stays there. */
+export function isOwnDelivery(split: SplitState, r: ValueReader): boolean {
   const { offset } = r;
   const from = r.varint();
   r.seek(offset);
