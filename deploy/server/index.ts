@@ -2,11 +2,11 @@
 import { warn } from "../../nodehost/api/warn.js";
 import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
-import { inEmptyContext } from "../../shared/env/empty-context.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { inEmptyContext } from "../../shared/patches/empty-context.js";
 import { MAIN } from "./names.js";
 import { checkOptions, fixedChanges, type OpenDeploymentOptions } from "./open-options.js";
 import { openOrReuse, type Running } from "./reuse.js";

@@ -4,8 +4,7 @@ import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
 import { invalid, mismatch } from "../../shared/codec/arguments.js";
-import { detachedTimers, emptyContext } from "../../shared/env/empty-context.js";
-import type { Env, MetricFamily } from "../../shared/env/env.js";
+import type { Env, MetricFamily, Timers } from "../../shared/env/env.js";
 import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -23,6 +22,7 @@ import type {
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
 import { isOperationCall } from "../../shared/objects/port.js";
+import { checkEmptyContext, emptyContext } from "../../shared/patches/empty-context.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
@@ -129,6 +129,7 @@ class HostObjects implements ObjectCalls {
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     const env = envOf(host);
+    checkEmptyContext();
     // Commands, tasks and effects run from these timers, and one turn serves many callers.
     this.#env = { ...env, timers: detachedTimers(env.timers) };
     const loud = withReadLogger(this.#env);
@@ -327,4 +328,14 @@ class HostObjects implements ObjectCalls {
       watch: (query, options) => host.watch(shardId, query, options),
     };
   }
+}
+
+/** Timers whose calls do not inherit the context of the code that sets them. */
+function detachedTimers(timers: Timers): Timers {
+  const context = emptyContext();
+  return {
+    soon: (call) => context.runInAsyncScope(timers.soon, timers, call),
+    after: (delayMs, call) => context.runInAsyncScope(timers.after, timers, delayMs, call),
+    every: (intervalMs, call) => context.runInAsyncScope(timers.every, timers, intervalMs, call),
+  };
 }

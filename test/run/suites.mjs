@@ -27,6 +27,7 @@ const QUICK = [
   "shared/config/",
   "shared/env/",
   "shared/objects/",
+  "shared/patches/",
   "shared/raft/",
   "shared/registry/",
   "shared/web/",
@@ -115,6 +116,7 @@ const NODE_DEPENDENT = [
   "nodehost/workers/",
   "shared/codec/",
   "shared/objects/",
+  "shared/patches/",
   // OpenSSL, HTTP, WebSockets
   "deploy/server/http-server.test.ts",
   "nodehost/objects/http/gateway.test.ts",

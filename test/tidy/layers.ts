@@ -50,7 +50,12 @@ const GRPC = ["@grpc/grpc-js"];
 export const LAYERS: readonly Layer[] = [
   { folder: "shared/", may: PURE, packages: [] },
   { folder: "shared/config/timing.ts", may: [], packages: [] },
-  { folder: "shared/env/", may: PURE, packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"] },
+  { folder: "shared/patches/", may: PURE, packages: NODE },
+  {
+    folder: "shared/env/",
+    may: [...PURE, "shared/patches/empty-context.ts"],
+    packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"],
+  },
   { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
   {

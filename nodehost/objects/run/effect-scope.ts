@@ -3,13 +3,19 @@
  * an effect leaves unhandled does not end the process (process-guard.ts), and an effect that blocks or exits is named in
  * the marker of its host (crash-guard.ts).
  */
-import { inEmptyContext } from "../../../shared/env/empty-context.js";
+
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
 import { LineBudget } from "../../../shared/env/line-budget.js";
+import { inEmptyContext } from "../../../shared/patches/empty-context.js";
+import {
+  checkProcessGuard,
+  guardProcess,
+  type Storage,
+  storageOfProcess,
+} from "../../../shared/patches/process-guard.js";
 import type { Effect } from "../state/task.js";
 import { detailsOf } from "./failures.js";
-import { guardProcess, type Storage, storageOfProcess } from "./process-guard.js";
 import type { Watchdog } from "./watchdog.js";
 
 const STRAY_PERIOD_MS = 10_000;
@@ -43,9 +49,11 @@ export class EffectScopes {
 
   /** Runs code of the effect, in the async context of nobody else. */
   enter<T>(scope: Scope, run: () => T): T {
+    const isFirst = this.#storage === undefined;
     this.#storage ??= storageOfProcess();
     const storage = this.#storage;
     guardProcess(storage);
+    if (isFirst) checkProcessGuard();
     this.blame(scope);
     try {
       return inEmptyContext(() => storage.run({ scope, scopes: this }, run));

@@ -8,14 +8,13 @@
  * loop sends heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
  */
 import { Worker } from "node:worker_threads";
+import { checkInterrupts } from "../../../shared/patches/interrupt.js";
 
 /** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
 export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
 export const FIELDS = Shared.NamesAt / 4;
 /** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
-export const LOOKS = 10;
-/** Name of the symbol under which `process` has the storage of effect-scope.ts. */
-export const EFFECT_STORAGE = "drumline.effects";
+export const CHECKS = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
@@ -24,6 +23,8 @@ export interface WatchdogData {
   readonly limitMs: number;
   /** Descriptor of the marker. */
   readonly fd: number;
+  /** Whether the thread may use the inspector. */
+  readonly mayInterrupt: boolean;
 }
 
 export class Watchdog {
@@ -66,7 +67,7 @@ export class Watchdog {
 
   /** Interval at which `beat` must be called while effects run. */
   get beatMs(): number {
-    return Math.ceil(this.#limitMs / LOOKS / 2);
+    return Math.ceil(this.#limitMs / CHECKS / 2);
   }
 
   /** The event loop turns. With `false`, no further beats are expected. */
@@ -80,7 +81,7 @@ export class Watchdog {
   }
 
   #add(what: string): number {
-    this.#worker ??= this.#start();
+    this.#worker ??= this.#start(checkInterrupts());
     const bytes = Buffer.from(what).subarray(0, NAME_BYTES_MAX);
     const at = this.#end;
     // The shared memory is full, which takes thousands of names. Report further commands under the last name.
@@ -97,12 +98,12 @@ export class Watchdog {
    * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and end the process. So
    * the thread gets them only if it cannot start without, because they may also be what finds its file.
    */
-  #start(hasPreloads = false): Worker {
-    const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd };
+  #start(mayInterrupt: boolean, hasPreloads = false): Worker {
+    const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };
     const { NODE_OPTIONS, ...others } = process.env;
     const env = hasPreloads ? process.env : others;
     const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [], env });
-    if (NODE_OPTIONS && !hasPreloads) worker.once("error", () => this.#start(true));
+    if (NODE_OPTIONS && !hasPreloads) worker.once("error", () => this.#start(mayInterrupt, true));
     worker.unref();
     return worker;
   }

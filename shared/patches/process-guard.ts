@@ -12,7 +12,10 @@
  * All copies of the package in a process share one storage, so the form of `Store` must not change.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { EFFECT_STORAGE } from "./watchdog.js";
+import { warnNoEffect } from "./no-effect.js";
+
+/** Name of the symbol under which `process` has the storage. */
+export const EFFECT_STORAGE = "drumline.effects";
 
 /** `Scope` is an attempt of an effect. The thread of the watchdog calls `blame`. */
 export interface Store<Scope> {
@@ -36,8 +39,25 @@ export function storageOfProcess<Scope>(): Storage<Scope> {
 
 /** Call it before each attempt: `Object.defineProperty` and fake timers may have removed a wrapper. */
 export function guardProcess<Scope>(storage: Storage<Scope>): void {
-  if (!isWrapper(Object.getOwnPropertyDescriptor(process, "emit")?.get)) guardEmit(storage);
-  if (LOSES_MICROTASKS && !isWrapper(globalThis.queueMicrotask)) guardMicrotasks(storage);
+  if (!guardsEmit()) guardEmit(storage);
+  if (!guardsMicrotasks()) guardMicrotasks(storage);
+}
+
+/** Call it after `guardProcess`. Warns if errors can pass the wrappers. */
+export function checkProcessGuard(): void {
+  const consequence = "an error that an effect leaves unhandled is treated as an error of the application";
+  // With a capture callback, which `node:domain` and the REPL set, Node emits no `uncaughtException`.
+  if (!guardsEmit() || process.hasUncaughtExceptionCaptureCallback())
+    warnNoEffect("Wrapping process.emit", consequence);
+  if (!guardsMicrotasks()) warnNoEffect("Wrapping queueMicrotask", consequence);
+}
+
+function guardsEmit(): boolean {
+  return isWrapper(Object.getOwnPropertyDescriptor(process, "emit")?.get);
+}
+
+function guardsMicrotasks(): boolean {
+  return !LOSES_MICROTASKS || isWrapper(globalThis.queueMicrotask);
 }
 
 function guardEmit<Scope>(storage: Storage<Scope>): void {

@@ -2,9 +2,12 @@
  * Runs code outside of every async context. Timers, streams and promises pass the stores of AsyncLocalStorage on to
  * whatever they call, so work that many callers share would otherwise run in the context of the first one: in its trace,
  * and with its user.
+ *
+ * `AsyncLocalStorage.snapshot()` at the import of this file would not do. A module is evaluated in the context of the
+ * code that imports it, and a framework that loads its routes on demand imports it during a request.
  */
-import { AsyncResource } from "node:async_hooks";
-import type { Timers } from "./env.js";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
+import { warnNoEffect } from "./no-effect.js";
 
 /**
  * Node has no function that leaves all storages. A resource holds what it has inherited under symbols with these names:
@@ -16,7 +19,7 @@ const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 export function emptyContext(): AsyncResource {
   const resource = new AsyncResource("drumline", { requireManualDestroy: true });
   for (const symbol of Object.getOwnPropertySymbols(resource)) {
-    if (INHERITED.includes(symbol.description)) Reflect.set(resource, symbol, undefined);
+    if (isInherited(symbol)) Reflect.set(resource, symbol, undefined);
   }
   return resource;
 }
@@ -31,12 +34,16 @@ export function inEmptyContext<T>(run: () => T): T {
   }
 }
 
-/** Timers whose calls do not inherit the context of the code that sets them. */
-export function detachedTimers(timers: Timers): Timers {
-  const context = emptyContext();
-  return {
-    soon: (call) => context.runInAsyncScope(timers.soon, timers, call),
-    after: (delayMs, call) => context.runInAsyncScope(timers.after, timers, delayMs, call),
-    every: (intervalMs, call) => context.runInAsyncScope(timers.every, timers, intervalMs, call),
-  };
+/** Warns if a version of Node keeps its stores under other names. */
+export function checkEmptyContext(): void {
+  const probe = new AsyncLocalStorage<true>();
+  // Up to Node 22, using a storage slows down all promises of the process. There the storage has its symbol as a field.
+  if (Object.values(probe).some(isInherited)) return;
+  const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
+  probe.disable();
+  if (leaks) warnNoEffect("Leaving async contexts", "commands and effects may see the AsyncLocalStorage of a caller");
+}
+
+function isInherited(key: unknown): boolean {
+  return typeof key === "symbol" && INHERITED.includes(key.description);
 }

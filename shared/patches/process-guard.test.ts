@@ -3,9 +3,9 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { HANG_MS } from "../../../test/kit/wait.js";
+import { HANG_MS } from "../../test/kit/wait.js";
 
-const PROGRAM = fileURLToPath(new URL("../../../test/kit/stray-process.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../../test/kit/stray-process.js", import.meta.url));
 
 for (const order of ["before", "after"]) {
   test(`only the errors of an effect are kept from the process, with signal-exit imported ${order} it`, async () => {

@@ -8,7 +8,8 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../codec/arguments.js";
+import { warnNoEffect } from "./no-effect.js";
 
 /** The server has the set of its attached paths under this key, for all copies of this package. */
 const PATHS = Symbol.for("drumline.attachedPaths");
@@ -43,9 +44,15 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
     server.once("upgrade", onUpgrade);
     return true;
   });
+  let hasWarned = false;
   const before = server.emit;
   const emit = (event: string, ...args: unknown[]): boolean => {
     const request = args[0] as IncomingMessage;
+    // Without this header a request is no upgrade for Node, whatever the patch does.
+    if (event === "request" && !hasWarned && isPage(request) && /upgrade/i.test(request.headers.connection ?? "")) {
+      hasWarned = true;
+      warnNoEffect(`Taking the WebSockets of ${path}`, "a page has reached the server's routes, and cannot connect");
+    }
     const isRead = isActive && event === "request" && (request.method === "GET" || request.method === "HEAD");
     if (isRead && pathOf(request) === clientPath) onClientRequest(request, args[1] as ServerResponse);
     else if (event === "upgrade" && isPage(request)) {

@@ -1,0 +1,45 @@
+/**
+ * Runs code on the main thread while that thread is blocked. Only the inspector can do that, and it takes source text.
+ * It opens no port. The thread of the watchdog is the caller.
+ */
+import { Session } from "node:inspector";
+import { isMainThread } from "node:worker_threads";
+import { warnNoEffect } from "./no-effect.js";
+import { EFFECT_STORAGE } from "./process-guard.js";
+
+/** Makes the main thread call `blame` for the effect that it is running, if there is one. */
+export function blameRunningEffect(): void {
+  evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);
+}
+
+/** Ends the process without calling a listener. */
+export function exitMainThread(code: number): void {
+  evaluate(`process.reallyExit(${code})`);
+}
+
+function evaluate(expression: string): void {
+  const session = new Session();
+  session.connectToMainThread();
+  session.post("Runtime.evaluate", { expression });
+  session.disconnect();
+}
+
+/** Call it on the thread that is watched. Warns and returns false if the functions above cannot reach that thread. */
+export function checkInterrupts(): boolean {
+  let works = false;
+  try {
+    const session = new Session();
+    session.connect();
+    // A session of the same thread answers synchronously.
+    session.post("Runtime.evaluate", { expression: "typeof process.reallyExit" }, (error, answer) => {
+      works = error === null && answer.result.value === "function";
+    });
+    session.disconnect();
+  } catch {
+    // Node's permission model forbids the inspector.
+  }
+  if (!works || !isMainThread) {
+    warnNoEffect("The watchdog's use of the inspector", "an effect that blocks after an await is not stopped");
+  }
+  return works;
+}
