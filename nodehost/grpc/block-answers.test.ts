@@ -178,7 +178,10 @@ test("the queries of a block stop while their answers are unread, and all memory
   const block = new BlockAnswers(arrived, { shardId: 1, calls, timeoutMs: undefined, leader });
   const large = new Uint8Array(LIMITS.connectionCallBytesMin / 2);
   let runs = 0;
-  await block.lookUp([...calls.keys()], () => ({ value: runs++ === 0 ? Uint8Array.of(1) : large, index: 1 }));
+  await block.lookUp(
+    calls.map((_, position) => ({ position })),
+    () => ({ value: runs++ === 0 ? Uint8Array.of(1) : large, index: 1 }),
+  );
   block.flush();
   const refused = queued.filter(({ answer }) => answer.error?.code === "DL_ERR_SYSTEM_BUSY");
   assert.ok(runs < 10 && refused.length > 90, `${runs} runs, ${refused.length} refused`);

@@ -5,7 +5,7 @@
  * Invariant: the memory of the block counts until its last call is answered, and that of an answer until it is sent.
  */
 import { answerWriter, PACKED_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
-import type { CallBatch, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import type { CallBatch, ObjectAnswer, ObjectCall, Positioned } from "../../shared/objects/port.js";
 import type { ValueWriter } from "../../shared/objects/value.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
@@ -68,14 +68,18 @@ export class BlockAnswers implements CallBatch {
     this.#onEnded();
   }
 
-  async lookUp(positions: readonly number[], find: (position: number) => ObjectAnswer): Promise<void> {
-    for (const position of positions) {
+  async lookUp<Query extends Positioned>(
+    queries: readonly Query[],
+    find: (query: Query) => ObjectAnswer,
+  ): Promise<void> {
+    for (const query of queries) {
+      const { position } = query;
       const memory = this.#block.memory.sibling();
       while (memory.nextTurn !== undefined) await memory.nextTurn;
       let answer: ObjectAnswer;
       try {
         memory.beginLookUp();
-        answer = find(position);
+        answer = find(query);
         memory.endLookUp(answer.value.length);
       } catch (error) {
         this.fail(position, error);

@@ -29,13 +29,13 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
 import { splitObjects } from "./admin/split-objects.js";
+import { type MethodNames, Rollout, UnknownMethod } from "./calls/rollout.js";
 import { diskPort } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
 import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
-import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run/application.js";
 import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
@@ -182,9 +182,9 @@ class HostObjects implements ObjectCalls {
   call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
     try {
       const own = isOperationCall(call) ? runOnHost(this.#operated, call) : undefined;
-      return own === undefined ? this.#replica(call.shardId).call(call, options) : Promise.resolve(own);
+      return own === undefined ? this.#replica(call.shardId).calls.call(call, options) : Promise.resolve(own);
     } catch (error) {
-      return this.#refuse(call.shardId, error);
+      return Promise.reject(error);
     }
   }
 
@@ -193,14 +193,12 @@ class HostObjects implements ObjectCalls {
   }
 
   #callAll(batch: CallBatch): void {
-    this.#replica(batch.shardId).callAll(batch, (position, error) => {
-      this.#refuseUnknown(batch.shardId, error).catch((explained: unknown) => batch.fail(position, explained));
-    });
+    this.#replica(batch.shardId).calls.callAll(batch);
   }
 
   async list(listing: ObjectListing, options: CallOptions = {}): Promise<readonly string[]> {
     try {
-      return await this.#replica(listing.shardId).list(listing, options);
+      return await this.#replica(listing.shardId).reads.keys(listing, options);
     } catch (error) {
       return await this.#refuse(listing.shardId, error);
     }
@@ -208,7 +206,7 @@ class HostObjects implements ObjectCalls {
 
   watch(shardId: ShardId, query: Uint8Array, options: ObjectWatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
     try {
-      return this.#replica(shardId).watch(query, options);
+      return this.#replica(shardId).reads.watch(query, options);
     } catch (error) {
       if (!(error instanceof UnknownMethod) || this.#host.registry === undefined) throw error;
       return { [Symbol.asyncIterator]: () => ({ next: () => this.#refuse(shardId, error) }) };
@@ -258,12 +256,8 @@ class HostObjects implements ObjectCalls {
     return this.#host.getShardInfo(shardId, { skipStateHash: true }).app;
   }
 
-  #refuse(shardId: ShardId, error: unknown): Promise<never> {
-    return error instanceof UnknownMethod ? this.#refuseUnknown(shardId, error) : Promise.reject(error);
-  }
-
-  async #refuseUnknown(shardId: ShardId, error: UnknownMethod): Promise<never> {
-    throw await this.#rollout.explain(this.#appOf(shardId), error);
+  async #refuse(shardId: ShardId, error: unknown): Promise<never> {
+    throw error instanceof UnknownMethod ? await this.#rollout.explain(this.#appOf(shardId), error) : error;
   }
 
   /** Alarms and messages must run without any call, so each replica is found when it learns of a leader. */
@@ -324,7 +318,8 @@ class HostObjects implements ObjectCalls {
         }
       },
       ...diskPort(host, shardId, machine, this.#env.logger),
-      readPoint: async (options) => void (await host.syncRead(shardId, isThis, { isRemote, ...options })),
+      explainUnknown: (error) => this.#refuse(shardId, error),
+      readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),
       watch: (query, options) => host.watch(shardId, query, options),
     };
   }

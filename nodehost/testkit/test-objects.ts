@@ -257,14 +257,17 @@ export class TestObjects extends Administration implements ObjectClient {
   async #settling(call: ObjectCall): Promise<ObjectAnswer> {
     this.#resume();
     try {
-      return await this.#replica.call(call, {});
+      return await this.#replica.calls.call(call, {});
     } finally {
       await this.#settled();
     }
   }
 
   #watchUntilClosed(query: Uint8Array, signals: readonly AbortSignal[], options?: ObjectWatchOptions) {
-    return this.#replica.watch(query, { ...options, signal: AbortSignal.any([...signals, this.#closing.signal]) });
+    return this.#replica.reads.watch(query, {
+      ...options,
+      signal: AbortSignal.any([...signals, this.#closing.signal]),
+    });
   }
 
   #idOf(call: Parameters<typeof namesOf>[0], idempotencyKey: string | undefined): CallId {
@@ -284,12 +287,12 @@ export class TestObjects extends Administration implements ObjectClient {
     const onSlip = this.#slips.at(this.keys);
     checkKeysOptions(options, Object.keys(CALL_OPTIONS), onSlip);
     const type = nameOf(definition);
-    const hasExpired = this.#replica.hasExpired(type);
+    const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
     return keysBothWays(keys, async () => {
       await this.#ready(options?.signal);
       try {
-        this.#replica.admitListing(type, undefined);
+        this.#replica.admission.admitListing(type, undefined);
       } catch (error) {
         onSlip(`TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`);
       }
@@ -302,8 +305,8 @@ export class TestObjects extends Administration implements ObjectClient {
     this.#check.names(options);
     await this.#ready(options?.signal);
     const type = nameOf(definition);
-    this.#replica.admitListing(type, undefined);
-    return this.#machine.find(type, key) !== undefined && this.#replica.hasExpired(type)?.(key) !== true;
+    this.#replica.admission.admitListing(type, undefined);
+    return this.#machine.find(type, key) !== undefined && this.#replica.reads.leftOut("keys", type)?.(key) !== true;
   }
 
   /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */
@@ -386,7 +389,7 @@ export class TestObjects extends Administration implements ObjectClient {
     // After `retry`, the tasks run again.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
-    return runOnHost(host, call) ?? (await this.#replica.call(call, {}));
+    return runOnHost(host, call) ?? (await this.#replica.calls.call(call, {}));
   }
 
   #route(caller: string | undefined): DataRoute {
@@ -394,7 +397,7 @@ export class TestObjects extends Administration implements ObjectClient {
       caller,
       call: (call) => {
         this.#checkOpen();
-        return this.#replica.call(call, {});
+        return this.#replica.calls.call(call, {});
       },
       watch: (_, query, signal) => this.#watchUntilClosed(query, [signal]),
     };
@@ -433,7 +436,7 @@ export class TestObjects extends Administration implements ObjectClient {
       shardId: SHARD,
       machine: this.#machine,
       budgets: FIXED_BUDGETS,
-      peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
+      peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.calls.call(call, options) },
       time: () => this.#nowMs,
       level: () => FEATURE_LEVEL,
       keepLevel() {},

@@ -72,13 +72,18 @@ export interface Recipient {
   fail(position: number, error: unknown): void;
 }
 
+/** One of the calls of a batch. @internal */
+export interface Positioned {
+  readonly position: number;
+}
+
 /** Calls of objects of one shard that have arrived together. None is an operation. @internal */
 export interface CallBatch extends Recipient {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
   /** Ends each of these queries with what `find` returns or throws, when there is memory for that. Never rejects. */
-  lookUp(positions: readonly number[], find: (position: number) => ObjectAnswer): Promise<void>;
+  lookUp<Query extends Positioned>(queries: readonly Query[], find: (query: Query) => ObjectAnswer): Promise<void>;
 }
 
 /** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as library from "../../nodehost/index.js";
-import { Rollout, UnknownMethod } from "../../nodehost/objects/rollout.js";
+import { Rollout, UnknownMethod } from "../../nodehost/objects/calls/rollout.js";
 import * as objects from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { importRecords } from "../../shared/client/objects/transfer.js";
@@ -160,7 +160,7 @@ test("both versions understand what a host has learned from others about an unkn
     return await new build.Rollout({ env: createRealEnv(), others: () => ["other:1"], ask }).explain("rooms", unknown);
   };
   const [rollout, wire] = [
-    await moduleOf03("nodehost/objects/rollout.js"),
+    await moduleOf03("nodehost/objects/calls/rollout.js"),
     await moduleOf03("shared/wire/grpc-status.js"),
   ];
   const { UnknownName } = await moduleOf03("shared/client/unknown-name.js");

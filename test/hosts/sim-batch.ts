@@ -1,7 +1,7 @@
 /** Calls of objects that reach a simulated host together, as those of a block do. */
 import assert from "node:assert/strict";
 import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
-import type { CallBatch, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import type { CallBatch, ObjectAnswer, ObjectCall, Positioned } from "../../shared/objects/port.js";
 
 interface Caller {
   resolve(answer: ObjectAnswer): void;
@@ -41,11 +41,15 @@ export class SimBatch implements CallBatch {
     this.#end(position).reject(error);
   }
 
-  async lookUp(positions: readonly number[], find: (position: number) => ObjectAnswer): Promise<void> {
-    for (const position of positions) {
+  async lookUp<Query extends Positioned>(
+    queries: readonly Query[],
+    find: (query: Query) => ObjectAnswer,
+  ): Promise<void> {
+    for (const query of queries) {
+      const { position } = query;
       const caller = this.#end(position);
       try {
-        caller.resolve(find(position));
+        caller.resolve(find(query));
       } catch (error) {
         caller.reject(error);
       }

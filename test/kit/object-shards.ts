@@ -127,7 +127,7 @@ export class ObjectShards {
   }
 
   async #send(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
-    return await this.#shard(call.shardId).replica.call(call, options);
+    return await this.#shard(call.shardId).replica.calls.call(call, options);
   }
 
   #shard(shardId: number): Shard {

@@ -11,14 +11,14 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "newer-work-runs",
-    file: "nodehost/objects/run/newer-work.ts",
+    file: "nodehost/objects/run/gate.ts",
     find: "if (version <= definition.version)",
     replace: "if (version <= definition.version + 9)",
     invariant: "old code runs work of a newer version",
   },
   {
     id: "newer-work-waits-for-ever",
-    file: "nodehost/objects/run/newer-work.ts",
+    file: "nodehost/objects/run/gate.ts",
     find: "if (!awaitsVersion(task) ||",
     replace: "if (awaitsVersion(task) || task.id > 0 ||",
     invariant: "work does not run when its version is back",

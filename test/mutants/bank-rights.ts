@@ -1,29 +1,32 @@
 /** Planted bugs that give a caller what `authorize` refuses. */
 import type { Mutant } from "./mutant.js";
 
-const ON_HOSTS = { unseen: "no simulated type has rights in its state", tests: ["nodehost/objects/rights.test.ts"] };
+const ON_HOSTS = {
+  unseen: "no simulated type has rights in its state",
+  tests: ["nodehost/objects/calls/rights.test.ts"],
+};
 const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.test.ts"] };
 
 export const RIGHTS: readonly Mutant[] = [
   {
     id: "stranger-runs-command",
-    file: "nodehost/objects/guarded-command.ts",
-    find: "if (allows(subject))",
-    replace: "if (allows(subject) || true)",
+    file: "nodehost/objects/calls/calls.ts",
+    find: "if (admission.allows(admitted, subject))",
+    replace: "if (admission.allows(admitted, subject) || true)",
     invariant: "a command runs although the state refuses its caller",
     ...ON_HOSTS,
   },
   {
     id: "stranger-gets-answer",
-    file: "nodehost/objects/object-replica.ts",
-    find: "if (!isDecided) this.#demand(",
-    replace: "if (false) this.#demand(",
+    file: "nodehost/objects/calls/reads.ts",
+    find: "if (!isDecided) admission.demand(",
+    replace: "if (false) admission.demand(",
     invariant: "a query or watch answers although the state refuses its caller",
     ...ON_HOSTS,
   },
   {
     id: "verdict-without-state-counts",
-    file: "nodehost/objects/rights.ts",
+    file: "nodehost/objects/calls/rights.ts",
     find: "this.#probes !== probes",
     replace: "this.#probes !== probes && verdict !== true",
     invariant: "an authorize that catches the error of the probe allows a stranger",
@@ -39,7 +42,7 @@ export const RIGHTS: readonly Mutant[] = [
   },
   {
     id: "old-web-server-shares-stream",
-    file: "nodehost/objects/follow-reads.ts",
+    file: "nodehost/objects/calls/follow-reads.ts",
     find: "this.#request.namesReaders !== true",
     replace: "false",
     invariant: "a web server of version 0.3 sends the rows of one member to a removed one",

@@ -7,9 +7,9 @@ const CHILD_HEAD = "{ ...parent, ...counts, index,";
 const BUGS: readonly Mutant[] = [
   {
     id: "sealed-parent-takes-commands",
-    file: "nodehost/objects/state/machine.ts",
-    find: "return this.#split.phase !== SplitPhase.Open;",
-    replace: "return this.#split.phase !== SplitPhase.Open && this.#split.phase !== SplitPhase.Sealed;",
+    file: "nodehost/objects/state/shard-state.ts",
+    find: "if (phase === SplitPhase.Open) return",
+    replace: "if (phase === SplitPhase.Open || phase === SplitPhase.Sealed) return",
     invariant: "a parent and its child both take commands for a slot",
   },
   {
@@ -43,9 +43,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "refused-delivery-counts",
     file: "nodehost/objects/tasks/inbox.ts",
-    find: "if (!takesMessagesOf(machine.split, from)) throw",
-    replace:
-      "if (!takesMessagesOf(machine.split, from)) return { closed: [], last: 0 };\n    if (!takesMessagesOf(machine.split, from)) throw",
+    find: "throw refusalOf(this.#replica);",
+    replace: "return { closed: [], last: 0 };",
     invariant: "a message that a frozen shard refuses is lost",
   },
   {
@@ -100,16 +99,16 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "watch-stays-at-parent",
-    file: "nodehost/objects/object-replica.ts",
-    find: "if (isRetired(machine)) throw frozenError();",
-    replace: "",
+    file: "nodehost/objects/calls/reads.ts",
+    find: 'if (verdictOf("watch", machine) === "waits") return UNCHANGED;',
+    replace: 'if (verdictOf("watch", machine) !== "runs") return UNCHANGED;',
     invariant: "a watch gets no value after a split",
   },
   {
     id: "retired-parent-lists-nothing",
-    file: "nodehost/objects/admin/frozen-operations.ts",
-    find: 'keys: "waits",',
-    replace: 'keys: "runs",',
+    file: "nodehost/objects/admin/shard-operations.ts",
+    find: 'work: "shardOperation",\n    run: ({ type, after, prefix',
+    replace: 'work: "control",\n    run: ({ type, after, prefix',
     invariant: "a client with old ranges gets half a listing",
   },
 ];

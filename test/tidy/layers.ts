@@ -171,6 +171,11 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
   { folder: "nodehost/objects/effects/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
   { folder: "nodehost/objects/admin/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
+  {
+    folder: "nodehost/objects/calls/",
+    may: [...OBJECTS_HOST, ...objects("state", "run", "tasks", "admin")],
+    packages: NODE,
+  },
   { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
   { folder: "master/db/", may: PURE, packages: [] },

@@ -41,7 +41,8 @@ import { type Application, stateOf, tooOld } from "../run/application.js";
 import { alarmOf } from "../run/context.js";
 import { declarationOf, versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
-import { commit, demandLevel, frozenError, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { checkStillRuns, mayRun, type Work } from "../run/gate.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { bindingOf, checkId, storedResult } from "../state/answers.js";
 import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
 import { holdEntry } from "../state/entry.js";
@@ -49,14 +50,14 @@ import { type Hold, HoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
-import { isPaused, resumeEntry } from "../state/pause.js";
+import { isPaused, resumeEntry } from "../state/shard-state.js";
 import { isInherited } from "../state/split.js";
 import type { Stored } from "../state/stored-object.js";
 import { awaitsVersion, isStopped, objectOf, type Task } from "../state/task-store.js";
+import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { takeAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
-import { isHeldBack } from "./frozen-operations.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
 import { freeze, retire, thaw } from "./split-orders.js";
@@ -76,11 +77,12 @@ export interface Operated {
   readonly inbox: Inbox;
   readonly application: Application;
   delays(): Iterable<Delay>;
-  expire(object: Operations["expire"][0], options: CallOptions): Promise<undefined>;
-  /** The next three run code of the application, as calls of objects do. */
-  find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-  follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-  callInside(message: Operations["inside"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  readonly expiry: Pick<ExpiryWaits, "serve">;
+  /** These run code of the application, as calls of objects do. */
+  readonly reads: {
+    find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+    follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  };
 }
 
 /** The parts of a host that operations use if they need no replica. */
@@ -98,68 +100,92 @@ interface Request extends Operated {
 
 type Run<Argument, Result> = (argument: Argument, request: Request) => Result | Promise<Result>;
 
-type Handler<Argument, Result> =
+type Action<Argument, Result> =
   /** Runs when the replica has applied all that was committed before the call, and has the level of the operation. */
   | { readonly run: Run<Argument, Result> }
   /** Runs at once, and makes the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
   | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
 
-/** The gRPC service answers `caller`, because only it knows the caller. */
-type Handled = Exclude<OperationName, "caller">;
+/** `work` is the row of the operation in the gate. */
+type Handler<Argument, Result> = { readonly work: Work } & Action<Argument, Result>;
+
+/** The gRPC service answers `caller`, because only it knows the caller. `inside` is a call of an object. */
+type Handled = Exclude<OperationName, "caller" | "inside">;
 
 const FAILING_MAX = 100;
 
 const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
-  failedCalls: { onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
-  methods: { onHost: ({ app }, host) => host.methodsOf(app) },
-  find: { answer: (request, { find, call, options }) => find(request, call, options) },
-  follow: { answer: (request, { follow, call, options }) => follow(request, call, options) },
-  inside: { answer: (message, { callInside, call, options }) => callInside(message, call, options) },
-  expire: { run: (object, { expire, options }) => expire(object, options) },
-  deliver: { answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
-  attempts: { run: takeAttempts },
+  failedCalls: { work: "control", onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
+  methods: { work: "control", onHost: ({ app }, host) => host.methodsOf(app) },
+  find: { work: "find", answer: (request, { reads, call, options }) => reads.find(request, call, options) },
+  follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
+  expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
+  // The inbox asks the gate itself, because a draining shard still takes its own messages.
+  deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
+  attempts: { work: "control", run: takeAttempts },
   status: {
+    work: "status",
     run(_, { replica, delays }) {
       const ahead = aheadMs(replica);
       const first = [...delays()].slice(0, FAILING_MAX);
       return { ...statusOf(replica), delays: first, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
     },
   },
-  keys: { run: ({ type, after, prefix = "" }, { machine }) => keysOf(machine, type, after, prefix) },
-  inspect: { run: (object, { replica }) => inspect(replica, object) },
-  failing: { run: (selection, { replica }) => failingPage(replica, selection) },
-  amend: { run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs) },
-  export: { run: (page, { machine }) => pageOf(machine, page) },
-  rows: { run: (page, { machine }) => exportedRows(machine, { ...page }) },
+  keys: {
+    work: "shardOperation",
+    run: ({ type, after, prefix = "" }, { machine }) => keysOf(machine, type, after, prefix),
+  },
+  inspect: { work: "objectOperation", run: (object, { replica }) => inspect(replica, object) },
+  failing: { work: "objectOperation", run: (selection, { replica }) => failingPage(replica, selection) },
+  amend: {
+    work: "objectOperation",
+    run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs),
+  },
+  export: { work: "shardOperation", run: (page, { machine }) => pageOf(machine, page) },
+  rows: { work: "objectOperation", run: (page, { machine }) => exportedRows(machine, { ...page }) },
   timers: {
+    work: "objectOperation",
     run: ({ type, key, after, withStamps }, { machine }) =>
       timerPage(machine, machine.find(type, key), { after, withStamps }),
   },
-  import: { run: importRecords },
-  checkImport: { run: async (page, request) => void (await outcomesOf(page, request)) },
-  sizes: { run: ({ objects }, { machine }) => objects.map(({ type, key }) => sizesOf(machine.find(type, key))) },
-  stage: { run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
+  import: { work: "shardOperation", run: importRecords },
+  checkImport: { work: "shardOperation", run: async (page, request) => void (await outcomesOf(page, request)) },
+  sizes: {
+    work: "shardOperation",
+    run: ({ objects }, { machine }) => objects.map(({ type, key }) => sizesOf(machine.find(type, key))),
+  },
+  stage: { work: "shardOperation", run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
   setTimers: {
+    work: "objectOperation",
     run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
   },
-  hold: { run: (hold, request) => commitHold(hold, HoldState.Active, request) },
+  hold: { work: "control", run: (hold, request) => commitHold(hold, HoldState.Active, request) },
   release: {
+    work: "control",
     async run({ id, forMs = 0 }, request) {
       await commitHold({ id, forMs }, HoldState.Released, request);
       return request.machine.holds.some((hold) => hold.id === id && hold.state === HoldState.Released);
     },
   },
-  resume: { run: async (_, { replica, options }) => void (await commit(replica, resumeEntry(), options.timeoutMs)) },
-  freeze: { run: freeze },
-  thaw: { run: thaw },
-  retire: { run: retire },
+  resume: {
+    work: "shardOperation",
+    run: async (_, { replica, options }) => void (await commit(replica, resumeEntry(), options.timeoutMs)),
+  },
+  freeze: { work: "control", run: freeze },
+  thaw: { work: "control", run: thaw },
+  retire: { work: "control", run: retire },
 };
 
 /** The types of `HANDLERS` and `OPERATIONS` make sure that the parser and the handler of a name fit each other. */
 function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, unknown> } | undefined {
   if (!Object.hasOwn(HANDLERS, name)) return undefined;
   return { spec: OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
+}
+
+/** An unknown operation passes the gate, so that its sender is told at once. */
+export function workOfOperation(name: string): Work {
+  return lookUp(name)?.handler.work ?? "control";
 }
 
 /** The answer to an operation that asks the host and not one of its replicas; undefined for all others. */
@@ -181,7 +207,7 @@ export async function runOperation(parts: Operated, call: ObjectCall, options: C
   await replica.readPoint(options);
   replica.checkReadable();
   if (spec.level !== undefined) await demandLevel(replica, options, spec.level);
-  if (isHeldBack(call.name, replica.machine)) throw frozenError();
+  checkStillRuns(handler.work, replica.machine);
   return answerOf(await handler.run(argument, request), request);
 }
 
@@ -297,7 +323,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ...(timers > 0 && { timers }),
     ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(isPaused(machine) && { isPaused: true }),
-    ...(machine.isFrozen && { isFrozen: true }),
+    ...(!mayRun("command", machine) && { isFrozen: true }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
       [...announced]

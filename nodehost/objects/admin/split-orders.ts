@@ -6,7 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
-import { isPaused } from "../state/pause.js";
+import { isPaused } from "../state/shard-state.js";
 import { freezeEntry, isRetired, isSealedBy, retireEntry, thawEntry } from "../state/split.js";
 
 interface Request {

@@ -10,11 +10,11 @@ import type { RowKey } from "../../../shared/objects/order.js";
 import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
 import { decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
-import { indexValueOf, stateOf, tooNew } from "../run/application.js";
+import { indexValueOf, stateOf } from "../run/application.js";
 import { isUnwantedResult, stateTooLarge } from "../run/command-batch.js";
 import { detailsOf, reasonOf } from "../run/failures.js";
+import { newerReason, tooNew } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
-import { newerReason } from "../run/newer-work.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
 import { Mistake } from "../state/draft-part.js";
 import { valueOfRow, versionOfRow } from "../state/row-version.js";
@@ -69,7 +69,7 @@ export class Trials {
   }
 
   #state(place: Place, stored: Stored, definition: ObjectDefinition): Tree | undefined {
-    const newer = tooNew(stored, definition);
+    const newer = tooNew("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     if (stored.version < definition.version && definition.migrate !== undefined) this.migrated.objects += 1;
     return this.#try(place, "migrate", () => {

@@ -18,10 +18,10 @@ import { operationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { mayRun } from "../run/gate.js";
+import { CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { EffectTask } from "../state/task-store.js";
 
-const TIMEOUT_MS = 10_000;
 const KEYSPACE_POLL_MS = 50;
 /** After these errors of the local replica, another one may answer. */
 const ELSEWHERE: readonly string[] = [
@@ -80,7 +80,7 @@ export class InsideCalls {
     const isOwn = type === effect.type && key === effect.key;
     const origin = isOwn ? { incarnation: effect.incarnation, taskId: effect.id } : undefined;
     const sent = { type, key, name, args, origin };
-    const { idempotencyKey, signal: given, timeoutMs = TIMEOUT_MS } = options;
+    const { idempotencyKey, signal: given, timeoutMs = CALL_TIMEOUT_MS } = options;
     if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });
     if (given.aborted) throw new OpError("DL_ERR_ABORTED");
     // Not AbortSignal.any, which in Node 20 keeps a little memory per call for as long as a shared signal lives.
@@ -131,7 +131,8 @@ export class InsideCalls {
     const { env, peers, shardId, machine } = this.#replica;
     for (; ; await pause(env.timers, KEYSPACE_POLL_MS, signal)) {
       if (signal.aborted) throw new OpError("DL_ERR_CANCELED", "the effect was aborted", { outcome: "rejected" });
-      const target = peers.shardOf(shardId, key) ?? (machine.isFrozen ? peers.successorOf?.(shardId, key) : undefined);
+      const target =
+        peers.shardOf(shardId, key) ?? (mayRun("command", machine) ? undefined : peers.successorOf?.(shardId, key));
       if (target !== undefined) return target;
       if (env.now() > endMs)
         throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId}`);

@@ -22,15 +22,14 @@ import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
 import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-lease.js";
 import { readTaskError } from "../run/failures.js";
+import { newerReason, verdictOf } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { newerReason } from "../run/newer-work.js";
 import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
 import { commit, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { HandBack, UnsentHandBacks } from "../run/unsent-hand-backs.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
-import { isInherited, isRetired } from "../state/split.js";
+import { isInherited } from "../state/split.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
 import { AWAITS_VERSION_MS, type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
@@ -132,6 +131,11 @@ export class EffectRunner {
     return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
   }
 
+  /** True if the children of the shard have its effects, and get the claims and reports. */
+  get #isForwarding(): boolean {
+    return verdictOf("effect", this.#replica.machine) === "forwarded";
+  }
+
   onTask(task: EffectTask): void {
     const attempt = this.#attempts.get(task.id);
     if (attempt !== undefined) this.#check(attempt);
@@ -163,8 +167,8 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#check(attempt);
   }
 
-  /** Call it when the shard is frozen, thawed or retired. No replica could renew its claims, so all leases begin anew. */
-  onSplit(): void {
+  /** Call it when the state of the shard has changed. No replica could renew its claims, so all leases begin anew. */
+  onShardState(): void {
     this.#resign();
     this.#renewedMs = this.#replica.env.now();
     this.job.wake();
@@ -202,7 +206,7 @@ export class EffectRunner {
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
     const items = this.#reports.flatMap(({ id, attempt, completion, handedBackBy }): HandBack[] => {
-      const task = isRetired(machine) ? this.#attempts.get(id)?.task : this.#stored(id);
+      const task = this.#isForwarding ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
       const hasReturned = completion?.kind === CompletionKind.Returned;
       const mayRepeat = handedBackBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
@@ -219,10 +223,10 @@ export class EffectRunner {
       await this.#replica.readPoint(OWN_REQUEST);
       // A shard that was restored from a backup may have given the id of the task to another effect.
       const reports = items
-        .filter(([, , id, , label]) => isRetired(machine) || this.#stored(id)?.label === label)
+        .filter(([, , id, , label]) => this.#isForwarding || this.#stored(id)?.label === label)
         .map(([, handedBackBy, id, attempt]) => ({ id, attempt, handedBackBy }));
       const batch = { replicaId: machine.replicaId, claims: [], reports };
-      if (isRetired(machine)) {
+      if (this.#isForwarding) {
         if (!(await sendToChildren(this.#replica, batch)).isApplied) throw frozenError();
       } else if (reports.length > 0 && shardSupports(machine.level, "handBack"))
         await commit(this.#replica, effectsEntry(batch));
@@ -241,8 +245,8 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     const { unsent } = this.#host.options;
     if (unsent !== undefined && !this.#hasSentEarlier) return await this.#sendEarlier(unsent).then(() => 0);
-    if (isRetired(machine)) return await this.#stepRetired();
-    if (machine.isFrozen) return void this.#stepFrozen();
+    if (this.#isForwarding) return await this.#stepForwarding();
+    if (verdictOf("effect", machine) === "waits") return void this.#stepWaiting();
     const { isRunner } = this.#parts.election;
     this.stalls.look();
     const startMs = env.now();
@@ -285,7 +289,7 @@ export class EffectRunner {
   }
 
   /** A claim that was not applied before the freeze is refused, so the machine tells which attempts may begin. */
-  #stepFrozen(): void {
+  #stepWaiting(): void {
     this.#resign();
     this.#replica.checkReadable();
     for (const attempt of this.#unclaimed.splice(0)) {
@@ -295,7 +299,7 @@ export class EffectRunner {
   }
 
   /** Any replica of a retired shard repeats its claims and reports at the children, until it has no attempt left. */
-  async #stepRetired(): Promise<number | undefined> {
+  async #stepForwarding(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
     this.stalls.look();
     for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) this.#stop(attempt);
@@ -319,10 +323,8 @@ export class EffectRunner {
 
   /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
   #serve(): number | undefined {
-    const { machine } = this.#replica;
     if (this.#parts.crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
-    if (isPaused(machine)) return PAUSE_POLL_MS;
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
@@ -481,9 +483,8 @@ export class EffectRunner {
 
   /** Drops the attempt unless the shard still has its claim, or can get it. */
   #check(attempt: Attempt): void {
-    const { machine } = this.#replica;
     // The children have the tasks of a retired shard, and say which claims hold.
-    if (isRetired(machine)) return;
+    if (this.#isForwarding) return;
     const task = this.#stored(attempt.task.id);
     const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
     if (task === undefined) this.#drop(attempt, ENDED);

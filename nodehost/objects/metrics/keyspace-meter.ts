@@ -23,7 +23,7 @@ import type { ShardFigures } from "./shard-figures.js";
 /** A replica, as far as it is measured. */
 export interface Measured {
   readonly shardId: ShardId;
-  readonly isFrozen?: boolean;
+  readonly takesCalls?: boolean;
   takeRuns(): TakenRuns;
   figures(): ShardFigures | undefined;
 }
@@ -111,7 +111,7 @@ export class KeyspaceMeter {
     for (const replica of this.#options.replicas()) {
       const present = this.#options.keyspaceOf(replica.shardId);
       // Other shards have the objects of a child that is not published yet, and of a parent afterwards.
-      const hasNoSlots = present === "" && replica.isFrozen === true;
+      const hasNoSlots = present === "" && replica.takesCalls === false;
       const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.
       if (keyspace === undefined) continue;

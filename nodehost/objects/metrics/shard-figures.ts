@@ -9,7 +9,7 @@ import type { WaitList } from "../run/backpressure.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { sentAtMs } from "../state/outbox.js";
-import { isPaused } from "../state/pause.js";
+import { isPaused } from "../state/shard-state.js";
 import { shownName } from "../state/task.js";
 import type { Courier } from "../tasks/courier.js";
 import type { Scheduler } from "../tasks/scheduler.js";

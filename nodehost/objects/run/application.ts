@@ -415,18 +415,6 @@ function atOnce(value: unknown, what: string): unknown {
   throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
 
-/** Returns an error text if a newer version wrote the state, because older code must never run on it. */
-export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
-  if (stored === undefined || stored.version <= version) return undefined;
-  const what = `${name} ${JSON.stringify(stored.key)}`;
-  const ways = [
-    `deploy version ${stored.version} again`,
-    `release this code as version ${stored.version + 1} with a migrate that converts back`,
-    "or replace the object from a backup with drumline object import --replace",
-  ];
-  return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways.join(", ")}`;
-}
-
 /** Returns an error text if the shard's indexes are of a newer version, and it is below feature level 4. */
 export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;

@@ -41,9 +41,9 @@ import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
+import { newerReason, stops, workOf } from "./gate.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { RunResult, Subject } from "./method.js";
-import { newerReason } from "./newer-work.js";
 import { taskPauseMs } from "./pauses.js";
 import { RowDraft } from "./row-draft.js";
 
@@ -304,7 +304,7 @@ export function runTask(
   fullDisk?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
-  const newer = task.kind === TaskKind.Expiry ? undefined : newerReason(batch.machine, task, batch.stored);
+  const newer = newerReason(batch.machine, task, batch.stored);
   const result = newer === undefined ? runMethod(task, batch, parts) : answered(failure(newer));
   const ofTask = senderOf(task, result.sentBytes);
   const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
@@ -315,7 +315,7 @@ export function runTask(
   const blockReason = (message: Envelope) => courier.blockReason(message, message === reply ? Sender.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
-  if (fullDisk !== undefined && !batch.onlyDeletes(result)) return fullDisk;
+  if (fullDisk !== undefined && stops("full", workOf(task)) && !batch.onlyDeletes(result)) return fullDisk;
   const answer = batch.keep(result);
   const { id, key, failures } = task;
   const { machine, now } = batch;

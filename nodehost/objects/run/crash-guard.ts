@@ -14,7 +14,7 @@ import { repairEntry, suspectEntry } from "../state/entry.js";
 import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
-import { hasItsVersion } from "./newer-work.js";
+import { hasItsVersion } from "./gate.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /** With this many stopped tasks, the other tasks of the same method fail without running: each could end two hosts. */

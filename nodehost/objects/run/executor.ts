@@ -22,17 +22,19 @@ import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
+import type { ObjectName } from "../state/expiry.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
+import type { Stored } from "../state/stored-object.js";
 import { type Envelope, shownName, TaskKind } from "../state/task.js";
-import { isMessage, objectOf, type Task } from "../state/task-store.js";
-import { type Application, tooNew, tooOld } from "./application.js";
+import { objectOf, type Task } from "../state/task-store.js";
+import { type Application, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
-import { type ExpiryGate, expiredText } from "./expiry-gate.js";
+import { checkStillRuns, expiredText, stops, tooNew, type Work, workOf } from "./gate.js";
 import { heapHint } from "./heap-budgets.js";
 import type { Method, Subject } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
-import { appliedOf, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import { appliedOf, CALL_TIMEOUT_MS, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerElection } from "./runner-election.js";
 
 /** Time for commands between two turns of the event loop. */
@@ -47,7 +49,6 @@ const CALLS_MAX = 512;
  */
 const RUNS_MAX = 20;
 const SWEEP_MS = 100;
-const TIMEOUT_MS = 10_000;
 const IDLE_QUEUES = 1024;
 /** The result of a task, which nobody reads. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
@@ -85,10 +86,17 @@ export interface Arrival {
   readonly deadlineMs: number;
 }
 
+/** What the executor needs to keep work away from an object that has expired. tasks/expiry-waits.ts implements it. */
+interface Expiries {
+  holds(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean;
+  hurry(object: ObjectName, resume: () => void): void;
+  onChanged(object: ObjectName): void;
+}
+
 export interface ExecutorParts extends TaskParts {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
-  readonly expiry: ExpiryGate;
+  readonly expiry: Expiries;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -157,16 +165,8 @@ export class Executor {
     this.#counters = counters;
   }
 
-  /** Rejects with an OpError. */
-  command(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
-    return new Promise((resolve, reject) => {
-      const recipient: Recipient = { answer: (_, answer) => resolve(answer), fail: (_, error) => reject(error) };
-      this.add(call, method, this.arrival(recipient, options), 0);
-    });
-  }
-
   /** Reads the clocks once for all commands that `add` gets in this turn. */
-  arrival(recipient: Recipient, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Arrival {
+  arrival(recipient: Recipient, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
     const arrivedMs = this.#replica.env.now();
     return { recipient, signal, timeMs: shardTime(this.#replica), arrivedMs, deadlineMs: arrivedMs + timeoutMs };
   }
@@ -268,7 +268,7 @@ export class Executor {
     this.#ready = [];
     try {
       this.#replica.checkReadable();
-      if (this.#replica.machine.isFrozen) throw frozenError();
+      checkStillRuns("command", this.#replica.machine);
       if (!this.#election.check())
         throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun, and this replica must catch up first");
     } catch (error) {
@@ -361,7 +361,9 @@ export class Executor {
   /** The scheduler has decided on all tasks, but an object may expire between that and the turn of its message. */
   #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
     const { expiry } = this.#parts;
-    return "call" in work ? expiry.holds(stored, now, work.call.origin) : isMessage(work) && expiry.holds(stored, now);
+    return "call" in work
+      ? expiry.holds("command", stored, now, work.call.origin)
+      : expiry.holds(workOf(work), stored, now);
   }
 
   #hold(object: Queue, pending: Pending): void {
@@ -387,7 +389,7 @@ export class Executor {
       if (method?.kind !== "command") return invalid(`${command.method.what} is no longer a command`);
       command.method = method;
     }
-    const refusal = tooNew(stored, command.method.definition) ?? tooOld(machine, command.method.definition);
+    const refusal = tooNew("command", stored, command.method.definition) ?? tooOld(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
@@ -421,7 +423,7 @@ export class Executor {
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
     const result = this.#application.run(method, call, batch, this.#sendBlockReason);
-    if (this.#fullDisk !== undefined && !batch.onlyDeletes(result))
+    if (this.#fullDisk !== undefined && stops("full", "command") && !batch.onlyDeletes(result))
       return void this.#settle(pending, this.#fullDisk.refuse());
     const answer = batch.keep(result);
     // The caller may correct the request and keep its idempotency key.

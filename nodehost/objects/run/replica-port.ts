@@ -17,6 +17,9 @@ import type { Budgets } from "./heap-budgets.js";
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
+/** Time limit of a call that has none of its own. */
+export const CALL_TIMEOUT_MS = 10_000;
+
 /** Finds and calls the other shards of a keyspace, for `send`. */
 export interface ObjectPeers {
   /** The shard that has this key in the keyspace of shard `from`. Undefined while that is not known. */
@@ -58,8 +61,10 @@ export interface ReplicaPort {
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
   compact?(): void;
+  /** Rejects with what a caller is told about a type or method that this host lacks. Default: with `error`. */
+  explainUnknown?(error: OpError): Promise<never>;
   /** Resolves when the machine has everything that was acknowledged before the call. */
-  readPoint(options: CallOptions): Promise<void>;
+  readPoint(options: CallOptions): Promise<unknown>;
   /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
   watch(
     query: (machine: ShardMachine) => Uint8Array,

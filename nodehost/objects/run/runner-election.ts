@@ -40,7 +40,8 @@ export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
 export class RunnerElection {
   readonly #replica: ReplicaPort;
   readonly #job: BackgroundJob;
-  readonly #onChange: () => void;
+  /** The background work that only the runner does. */
+  #runnerJobs: readonly BackgroundJob[] = [];
   /** The machine has everything that was committed before this term. */
   #caughtUpTerm = -1;
   /** Replicas that run commands rather than this one, and those for which this one runs them. */
@@ -51,15 +52,22 @@ export class RunnerElection {
   #nextRoundMs = 0;
   #isClosing = false;
 
-  /** `onChange` is called whenever this replica may have become the runner. */
-  constructor(replica: ReplicaPort, onChange: () => void) {
+  constructor(replica: ReplicaPort) {
     this.#replica = replica;
-    this.#onChange = onChange;
     this.#job = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
   }
 
   get #own(): Versions {
     return versionsOf(this.#replica.machine.definitions);
+  }
+
+  /** Wakes these jobs whenever this replica may have become the runner, until `stop` stops them. */
+  drive(jobs: readonly BackgroundJob[]): void {
+    this.#runnerJobs = jobs;
+  }
+
+  wakeJobs(): void {
+    for (const job of this.#runnerJobs) job.wake();
   }
 
   /** Call it after each change of the leader or of the shard's versions. */
@@ -144,7 +152,7 @@ export class RunnerElection {
   }
 
   stop(): void {
-    this.#job.stop();
+    for (const job of [this.#job, ...this.#runnerJobs]) job.stop();
   }
 
   async #step(): Promise<number | undefined> {
@@ -152,7 +160,7 @@ export class RunnerElection {
     const leader = this.#replica.leader();
     if (leader === undefined) return undefined;
     if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(OWN_REQUEST);
-    this.#onChange();
+    this.wakeJobs();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
     const isWaiting = leader.leaderId === machine.replicaId && this.#awaited().length > 0;
     const isMixed = isWaiting || this.#standsInFor.includes(leader.leaderId);
@@ -162,7 +170,7 @@ export class RunnerElection {
       this.#nextRoundMs = env.now() + ROUND_MS;
     }
     if (!this.#replica.knowsTime()) return TIME_POLL_MS;
-    this.#onChange();
+    this.wakeJobs();
     if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
     return machine.level < FEATURE_LEVEL ? ROUND_MS : undefined;
   }

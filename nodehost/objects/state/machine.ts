@@ -16,7 +16,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { ESTIMATE_BYTES, HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { MemoryTable } from "../table/memory-table.js";
 import { Answers } from "./answers.js";
@@ -37,8 +37,6 @@ import {
   type Announcement,
   EntryKind,
   FIRST_LEVEL,
-  LEVEL_3,
-  LEVEL_4,
   readKind,
   readLevel,
   readVersions,
@@ -49,8 +47,8 @@ import { GivenUpEffects, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
-import { isPaused } from "./pause.js";
 import { type DataListener, memoryTables, ShardData, type Tables } from "./shard-data.js";
+import { isPaused, shardStateOf } from "./shard-state.js";
 import {
   type MachineOptions,
   type MachineView,
@@ -75,8 +73,8 @@ const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /** How replicas apply one kind of entry. Only `isUpkeep` may change after a release, because no replica applies it. */
 interface EntryRule {
-  /** A shard below this feature level takes the entry for malformed. */
-  readonly level: number;
+  /** A shard whose feature level lacks this takes the entry for malformed. Default: every shard applies it. */
+  readonly needs?: ShardFeature;
   /**
    * The entries that a frozen shard applies: "all" change nothing that a child inherits, or seal the shard. "own" are
    * the deliveries of a draining shard to itself. Default: none.
@@ -92,7 +90,7 @@ interface EntryRule {
   apply(machine: ShardMachine, r: ValueReader, kind: number): Result | void;
 }
 
-const UNKNOWN_KIND: EntryRule = { level: FIRST_LEVEL, apply: () => MALFORMED };
+const UNKNOWN_KIND: EntryRule = { apply: () => MALFORMED };
 
 function byKind(rules: Record<keyof typeof EntryKind, EntryRule>): readonly (EntryRule | undefined)[] {
   const table: EntryRule[] = [];
@@ -111,8 +109,8 @@ export interface MachineListener extends TaskListener {
   onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state, or a new level all tasks. */
   onRestored(): void;
-  /** Called when an entry has frozen, thawed or retired the shard. */
-  onSplit(): void;
+  /** Called when an entry has frozen, thawed, retired or resumed the shard. */
+  onShardState(): void;
   /** Called when a read has found the disk damaged. The machine fails at the next entry. */
   onDamaged(): void;
   onClosed(): void;
@@ -164,7 +162,8 @@ export abstract class ShardMachine {
 
   /** True while a split keeps its objects from being read or changed here. A retired shard stays frozen. */
   get isFrozen(): boolean {
-    return this.#split.phase !== SplitPhase.Open;
+    const state = shardStateOf(this);
+    return state === "frozen" || state === "retired";
   }
 
   get holds(): Holds {
@@ -243,41 +242,45 @@ export abstract class ShardMachine {
 
   /** The compiler demands a row for each kind of entry. entry.ts has their bytes. */
   static readonly #ENTRIES = byKind({
-    Outcomes: { level: FIRST_LEVEL, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
-    BoundOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
-    DataOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
-    TaskOutcomes: { level: LEVEL_3, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
-    AlarmOutcomes: { level: LEVEL_4, apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    Outcomes: { apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    BoundOutcomes: { needs: "boundAnswers", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    DataOutcomes: { needs: "collections", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    TaskOutcomes: { needs: "timersAndEffects", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    AlarmOutcomes: { needs: "stamps", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
 
-    Messages: { level: FIRST_LEVEL, frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
-    Envelopes: { level: LEVEL_3, frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSentEnvelope)) },
-    Rewind: { level: LEVEL_3, frozen: "own", isUpkeep: true, apply: (m, r) => m.#rewind(r) },
-    Delivered: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#delivered(r) },
-    Hold: { level: LEVEL_3, frozen: "all", isUpkeep: true, apply: (m, r) => m.#hold(r) },
+    Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
+    Envelopes: {
+      needs: "timersAndEffects",
+      frozen: "own",
+      apply: (m, r) => m.#receive(r.varint(), r.items(readSentEnvelope)),
+    },
+    Rewind: { needs: "holds", frozen: "own", isUpkeep: true, apply: (m, r) => m.#rewind(r) },
+    Delivered: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#delivered(r) },
+    Hold: { needs: "holds", frozen: "all", isUpkeep: true, apply: (m, r) => m.#hold(r) },
 
-    Fire: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => fire(m.#taskState(), r.varint()) },
-    FireNamed: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => fireNamed(m.#taskState(), r) },
+    Fire: { needs: "timersAndEffects", isUpkeep: true, apply: (m, r) => fire(m.#taskState(), r.varint()) },
+    FireNamed: { needs: "fireNamed", isUpkeep: true, apply: (m, r) => fireNamed(m.#taskState(), r) },
     Effects: {
-      level: LEVEL_3,
+      needs: "timersAndEffects",
       isUpkeep: true,
       apply: (m, r) => applyAttemptBatch(m.#taskState(), readAttemptBatch(r)),
     },
-    Suspect: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#tasks.suspect(r.varint(), r.varint()) },
-    Repair: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#repair(r) },
-    Forget: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#forget(r) },
+    Suspect: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#tasks.suspect(r.varint(), r.varint()) },
+    Repair: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#repair(r) },
+    Forget: { needs: "givenUpEffects", isUpkeep: true, apply: (m, r) => m.#forget(r) },
 
-    Stage: { level: LEVEL_3, apply: (m, r) => m.#data.stage(readStage(r)) },
-    Sweep: { level: LEVEL_3, isUpkeep: true, apply: (m, r) => m.#data.sweep(readTexts(r)) },
-    Fill: { level: LEVEL_3, apply: (m, r) => m.#data.fill(readFill(r)) },
-    Declare: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#declare(r) },
-    IndexPage: { level: LEVEL_4, apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
-    Census: { level: LEVEL_4, isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
+    Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStage(r)) },
+    Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readTexts(r)) },
+    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readFill(r)) },
+    Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
+    IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
+    Census: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
 
-    Versions: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
-    Level: { level: FIRST_LEVEL, frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
-    Freeze: { level: LEVEL_4, frozen: "all", apply: (m, r, kind) => m.#obey(r, kind) },
-    Thaw: { level: LEVEL_4, frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
-    Retire: { level: LEVEL_4, frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
+    Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
+    Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
+    Freeze: { needs: "splits", frozen: "all", apply: (m, r, kind) => m.#obey(r, kind) },
+    Thaw: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
+    Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
   });
 
   /** True if a full disk takes entries of this kind. */
@@ -291,7 +294,7 @@ export abstract class ShardMachine {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
       const rule = ShardMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
-      if (this.#level < rule.level) return MALFORMED;
+      if (rule.needs !== undefined && !shardSupports(this.#level, rule.needs)) return MALFORMED;
       if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isOwnDelivery(this.#split, r)))
         return FROZEN;
       return rule.apply(this, r, kind) ?? ALL_APPLIED;
@@ -334,7 +337,7 @@ export abstract class ShardMachine {
     if (this.#split === before) return;
     this.#sealIfDrained();
     if (isRetired(this)) this.#dropObjects();
-    this.listener?.onSplit();
+    this.listener?.onShardState();
   }
 
   #sealIfDrained(): void {
@@ -381,7 +384,9 @@ export abstract class ShardMachine {
 
   #rewind(r: ValueReader): void {
     const [fromShardId, last, lower] = [r.varint(), r.varint(), r.varint()];
+    const wasPaused = isPaused(this);
     if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
+    if (isPaused(this) !== wasPaused) this.listener?.onShardState();
   }
 
   #applyLevel(level: number): void {

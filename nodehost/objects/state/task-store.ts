@@ -53,7 +53,7 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
 
 /** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
 export const NEVER_MS = 8.64e15;
-/** The time of a task that runs when a host has its version (run/newer-work.ts). */
+/** The time of a task that runs when a host has its version (run/gate.ts). */
 export const AWAITS_VERSION_MS = NEVER_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */

@@ -14,12 +14,12 @@ import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { closedReason, Sender } from "../run/backpressure.js";
+import { mayRun } from "../run/gate.js";
 import { FULL_LINKS_MAX, heapHint } from "../run/heap-budgets.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
 import type { SentMessage } from "../state/outbox.js";
-import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { type Envelope, TaskKind } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
@@ -123,10 +123,9 @@ export class Courier {
   }
 
   #route(): number | undefined {
-    if (!this.#election.isRunner) return void this.reset();
     const { machine, peers, shardId } = this.#replica;
+    if (!this.#election.isRunner || !mayRun("sending", machine)) return void this.reset();
     this.#replica.checkReadable();
-    if (isPaused(machine)) return PAUSE_POLL_MS;
     if (this.#unrouted === undefined) this.#inherited = machine.outbox.lastNumber;
     const mapVersion = peers.mapVersion?.();
     if (mapVersion !== this.#mapVersion) this.reset();

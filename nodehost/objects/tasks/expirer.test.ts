@@ -7,6 +7,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectOptions } from "../../../shared/objects/definition.js";
 import { findIn } from "../../../shared/objects/find.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
+import type { CallBatch } from "../../../shared/objects/port.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
@@ -194,7 +195,7 @@ test("every kind of read waits for the object or leaves it out, and a waiting ca
   await down();
   await shards.call("z", "begin");
   const { world } = shards;
-  const keys = await world.until(shards.replica().list({ shardId: 1, type: "trial", limit: 1 }, {}));
+  const keys = await world.until(shards.replica().reads.keys({ shardId: 1, type: "trial", limit: 1 }, {}));
   assert.deepEqual(keys, ["z"]);
   await shards.call("A", "begin");
   const ask = [(request: Parameters<typeof shards.operate<"find">>[2]) => shards.operate(1, "find", request)];
@@ -207,11 +208,11 @@ test("every kind of read waits for the object or leaves it out, and a waiting ca
   for (const name of ["user", "touch"]) await assert.rejects(shards.call("a", name), timeout);
   const answers: unknown[] = [];
   const calls = ["a", "z"].map((key) => ({ shardId: 1, type: "trial", key, name: "user", args: encodeValue([], "") }));
-  const lookUp = async (positions: readonly number[], find: (at: number) => Parameters<typeof returnedBy>[0]) => {
-    for (const position of positions) answers.push([position, returnedBy(find(position))]);
+  const lookUp: CallBatch["lookUp"] = async (queries, find) => {
+    for (const query of queries) answers.push([query.position, returnedBy(find(query))]);
   };
   const fail = (_: number, error: unknown) => void answers.push(error);
-  shards.replica().callAll({ shardId: 1, calls, timeoutMs: 20_000, lookUp, fail, answer: fail }, fail);
+  shards.replica().calls.callAll({ shardId: 1, calls, timeoutMs: 20_000, lookUp, fail, answer: fail });
   await world.run(5_000);
   assert.deepEqual([answers, exists("a")], [[[1, "alice"]], true]);
   const page = await shards.operate(1, "follow", { type: "trial", key: "a", collection: "rows", after: 0 });
@@ -270,7 +271,7 @@ test("the next runner goes on waiting, also after another downtime and behind a 
   await shards.call("a", "begin", ["mail"]);
   await down();
   const waiting = assert.rejects(
-    shards.replica().call({ shardId: 1, type: "trial", key: "a", name: "user", args: encodeValue([], "") }, {}),
+    shards.replica().calls.call({ shardId: 1, type: "trial", key: "a", name: "user", args: encodeValue([], "") }, {}),
     { code: "DL_ERR_SHARD_CLOSED" },
   );
   await down();

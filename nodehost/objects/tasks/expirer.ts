@@ -39,8 +39,7 @@ const FIRED_BYTES_MAX = 16 * 1024 * 1024;
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
-export interface ExpirerParts {
-  readonly effects: Pick<EffectHost, "options" | "takeLogLine">;
+export interface ExpirerListener {
   /** Called when there is something for `take`. */
   onWork(): void;
   /** Called when the object is gone or has a later expiry, with the tasks that the scheduler has handed over. */
@@ -64,8 +63,9 @@ interface Step {
 }
 
 export class Expirer {
+  listener: ExpirerListener | undefined;
   readonly #replica: ReplicaPort;
-  readonly #parts: ExpirerParts;
+  readonly #host: Pick<EffectHost, "options" | "takeLogLine">;
   readonly #effects: OverdueEffects;
   readonly #objects = new Map<string, Expiring>();
   /** The objects for which calls wait. */
@@ -76,9 +76,9 @@ export class Expirer {
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerName[] = [];
 
-  constructor(replica: ReplicaPort, parts: ExpirerParts) {
+  constructor(replica: ReplicaPort, host: EffectHost) {
     this.#replica = replica;
-    this.#parts = parts;
+    this.#host = host;
     this.#effects = new OverdueEffects(replica);
   }
 
@@ -135,7 +135,7 @@ export class Expirer {
     const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
     if (object === undefined) return;
     this.#mark(object);
-    this.#parts.onWork();
+    this.listener?.onWork();
   }
 
   onEffect(task: EffectTask): void {
@@ -283,14 +283,14 @@ export class Expirer {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);
       return [...results, last];
     }
-    const timers = this.#parts.effects.options.timers ?? this.#replica.env.timers;
+    const timers = this.#host.options.timers ?? this.#replica.env.timers;
     if (leftMs !== undefined && leftMs > 0) object.deadline = timers.after(leftMs, () => this.onChanged(object));
     return undefined;
   }
 
   #warn(task: Task): void {
     const { env } = this.#replica;
-    const leftOut = this.#parts.effects.takeLogLine(methodOf(task), env.now());
+    const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
     if (leftOut === undefined) return;
     const id = isOfEffect(task) ? task.label : undefined;
     const fields = { method: methodOf(task), key: task.key, id, ...(leftOut > 0 && { leftOut }) };
@@ -301,7 +301,7 @@ export class Expirer {
     this.#objects.delete(objectOf(object));
     this.#called.delete(object);
     this.#effects.forget(object.incarnation);
-    this.#parts.onEnded(object, object.parked);
+    this.listener?.onEnded(object, object.parked);
   }
 }
 

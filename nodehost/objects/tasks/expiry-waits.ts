@@ -4,51 +4,50 @@
  * lives, even if its own clock disagrees.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
-import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
-import { LIMITS } from "../../../shared/limits.js";
+import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { Origin } from "../../../shared/objects/message.js";
 import { operationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type ExpiryGate, expiredText } from "../run/expiry-gate.js";
+import { expiredText, stops, type Work } from "../run/gate.js";
 import { OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
+import { Waits } from "../run/waits.js";
 import { hasDueTimers, type ObjectName } from "../state/expiry.js";
 import type { Stored } from "../state/stored-object.js";
 import { objectOf } from "../state/task-store.js";
 import type { Expirer } from "./expirer.js";
 
 const POLL_MS = 100;
-const TIMEOUT_MS = 10_000;
 /** Pause after a request that the runner has not answered, for example because it has version 0.3. */
 const ASK_AGAIN_MS = 1_000;
 
-interface Read {
-  /** On the monotonic clock. */
-  readonly deadlineMs: number;
-  end(error?: OpError): void;
-}
+/** The object of a call. An overdue effect of that object may call it, and is known by its origin. */
+export type Called = ObjectName & { readonly origin?: Origin | undefined };
 
 interface Awaited extends ObjectName {
-  readonly reads: Set<Read>;
   /** Runs the commands that the executor has set aside. */
   resume: (() => void) | undefined;
   /** Time of the next request to the runner. Infinite while one is under way. */
   askMs: number;
 }
 
-export class ExpiryWaits implements ExpiryGate {
+export class ExpiryWaits {
   readonly #replica: ReplicaPort;
-  readonly #election: Pick<RunnerElection, "isRunner">;
+  readonly #election: RunnerElection;
   readonly #expirer: Pick<Expirer, "holds" | "hurry" | "onChanged">;
   readonly #objects = new Map<string, Awaited>();
-  #readCount = 0;
+  readonly #reads: Waits;
   #timer: TimerHandle | undefined;
-  #closedWith: ErrorCode | undefined;
+  #isClosed = false;
 
-  constructor(replica: ReplicaPort, election: Pick<RunnerElection, "isRunner">, expirer: Expirer) {
+  constructor(replica: ReplicaPort, election: RunnerElection, expirer: Expirer) {
     this.#replica = replica;
     this.#election = election;
     this.#expirer = expirer;
+    this.#reads = new Waits(
+      replica.env,
+      `too many calls of shard ${replica.shardId} wait for objects that have expired`,
+    );
   }
 
   /** False if no object of the shard can have expired. It reads no clock in a shard without timers. */
@@ -58,52 +57,48 @@ export class ExpiryWaits implements ExpiryGate {
     return hasTimers && hasDueTimers(machine, shardTime(this.#replica));
   }
 
-  holds(stored: Stored | undefined, now: number, origin?: Origin): boolean {
-    return this.#expirer.holds(stored, now, origin);
+  /** True if the object has expired, and the gate stops this work until the object is gone or lives on. */
+  holds(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
+    return stops("expired", work) && this.#expirer.holds(stored, now, origin);
   }
 
-  /** True if a read must wait for the object. */
-  holdsRead({ type, key, origin }: ObjectName & { readonly origin?: Origin | undefined }): boolean {
-    return this.isNeeded && this.holds(this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
+  /** Like `holds`, at the present time. */
+  holdsNow(work: Work, { type, key, origin }: Called): boolean {
+    return this.isNeeded && this.holds(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
 
+  /** Call it when a command of an object's own effect is applied, which may have moved the expiry. */
   onChanged(object: ObjectName): void {
     this.#expirer.onChanged(object);
   }
 
   /** Has the overdue work of the object go first. The last `resume` is called when that is done. */
-  hurry(name: ObjectName, resume?: () => void): void {
-    const object = this.#enter(name);
+  hurry({ type, key }: ObjectName, resume?: () => void): void {
+    if (this.#isClosed) return;
+    const name = objectOf({ type, key });
+    const object = this.#objects.get(name) ?? { type, key, resume, askMs: 0 };
     object.resume = resume ?? object.resume;
+    this.#objects.set(name, object);
+    this.#tellRunner(object);
+    this.#timer ??= this.#replica.env.timers.after(POLL_MS, this.#poll);
   }
 
-  /** Resolves when the object is gone or lives on, and this replica has applied that. Rejects with an OpError. */
-  wait(name: ObjectName, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const { env, shardId } = this.#replica;
-      if (this.#closedWith !== undefined || signal?.aborted === true)
-        throw waitError(this.#closedWith ?? "DL_ERR_CANCELED", name);
-      if (this.#readCount >= LIMITS.objectCallsMax)
-        throw new OpError(
-          "DL_ERR_SYSTEM_BUSY",
-          `too many calls of shard ${shardId} wait for objects that have expired`,
-        );
-      const { reads } = this.#enter(name);
-      const abort = (): void => read.end(waitError("DL_ERR_CANCELED", name));
-      const read: Read = {
-        deadlineMs: env.now() + timeoutMs,
-        end: (error) => {
-          if (!reads.delete(read)) return;
-          this.#readCount -= 1;
-          signal?.removeEventListener("abort", abort);
-          if (error === undefined) resolve();
-          else reject(error);
-        },
-      };
-      reads.add(read);
-      this.#readCount += 1;
-      signal?.addEventListener("abort", abort);
-    });
+  /**
+   * Undefined unless the work must wait for the object. Resolves when the object is gone or lives on, and this replica
+   * has applied that. Rejects with an OpError.
+   */
+  wait(work: Work, object: Called, options: CallOptions): Promise<unknown> | undefined {
+    if (!this.isNeeded) return undefined;
+    this.#replica.checkReadable();
+    if (!this.holdsNow(work, object)) return undefined;
+    this.hurry(object);
+    return this.#reads.add(objectOf(object), expiredText(object), options);
+  }
+
+  /** The runner's answer to another replica at which calls wait for the object. */
+  async serve(object: ObjectName, options: CallOptions): Promise<undefined> {
+    if (!this.#election.check()) await this.#election.catchUp(options);
+    await this.wait("query", object, options);
   }
 
   /** Lets the calls of the object go on. */
@@ -111,25 +106,15 @@ export class ExpiryWaits implements ExpiryGate {
     const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
     if (object === undefined) return;
     this.#objects.delete(objectOf(name));
-    for (const read of object.reads) read.end();
+    this.#reads.end(objectOf(name));
     object.resume?.();
   }
 
   close(code: ErrorCode): void {
-    this.#closedWith = code;
+    this.#isClosed = true;
     this.#timer?.cancel();
-    for (const object of this.#objects.values()) for (const read of object.reads) read.end(waitError(code, object));
+    this.#reads.close(code);
     this.#objects.clear();
-  }
-
-  #enter({ type, key }: ObjectName): Awaited {
-    const name = objectOf({ type, key });
-    const object = this.#objects.get(name) ?? { type, key, reads: new Set<Read>(), resume: undefined, askMs: 0 };
-    if (this.#closedWith !== undefined) return object;
-    this.#objects.set(name, object);
-    this.#tellRunner(object);
-    this.#timer ??= this.#replica.env.timers.after(POLL_MS, this.#poll);
-    return object;
   }
 
   #tellRunner(object: Awaited): void {
@@ -154,14 +139,10 @@ export class ExpiryWaits implements ExpiryGate {
 
   readonly #poll = (): void => {
     const { env } = this.#replica;
-    const nowMs = env.now();
-    for (const object of [...this.#objects.values()]) {
-      for (const read of object.reads) if (read.deadlineMs <= nowMs) read.end(waitError("DL_ERR_TIMEOUT", object));
-    }
     try {
       this.#replica.checkReadable();
       for (const object of [...this.#objects.values()]) {
-        if (this.holdsRead(object)) this.#tellRunner(object);
+        if (this.holdsNow("query", object)) this.#tellRunner(object);
         else this.release(object);
       }
     } catch (error) {
@@ -170,8 +151,4 @@ export class ExpiryWaits implements ExpiryGate {
       this.#timer = this.#objects.size === 0 ? undefined : env.timers.after(POLL_MS, this.#poll);
     }
   };
-}
-
-function waitError(code: ErrorCode, object: ObjectName): OpError {
-  return new OpError(code, expiredText(object), { outcome: "rejected" });
 }

@@ -6,13 +6,14 @@ import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.j
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
+import { mayRun, refusalOf } from "../run/gate.js";
 import { heapHint } from "../run/heap-budgets.js";
-import { commit, demandLevel, frozenError, type ReplicaPort, shardTime, splitError } from "../run/replica-port.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { EntryKind, holdEntry, LEVEL_4, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
 import { HELD } from "../state/machine.js";
 import { readSent, readSentEnvelope } from "../state/outbox.js";
-import { isRetired, takesMessagesOf } from "../state/split.js";
+import { takesMessagesOf } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
@@ -34,7 +35,7 @@ export class Inbox {
 
   /** Stores an entry of messages, or a rewind. Idempotent. A delivery without messages only asks for the receipt. */
   async deliver(entry: Uint8Array): Promise<Receipt> {
-    const { machine, shardId } = this.#replica;
+    const { machine } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readKind(r);
     // The sender's shard may have raised its level before this one.
@@ -44,7 +45,7 @@ export class Inbox {
     if (machine.level < LEVEL_4 && needsLevel4(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     // This only spares the log an entry. The machine decides, and `commit` throws if that refuses.
-    if (!takesMessagesOf(machine.split, from)) throw isRetired(machine) ? splitError(shardId) : frozenError();
+    if (!mayRun("delivery", machine) && !takesMessagesOf(machine.split, from)) throw refusalOf(this.#replica);
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
     const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
@@ -92,7 +93,7 @@ export class Inbox {
   async #store(entry: Uint8Array): Promise<void> {
     const { machine, shardId } = this.#replica;
     // A frozen shard runs no messages, so it would wait for room for ever. Its own only move from its outbox.
-    if (!machine.isFrozen) this.#demandRoom();
+    if (mayRun("delivery", machine)) this.#demandRoom();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
     if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: HoldState.Broken }));

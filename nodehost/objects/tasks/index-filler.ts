@@ -6,8 +6,9 @@
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, stateOf, tooNew } from "../run/application.js";
+import { type Application, stateOf } from "../run/application.js";
 import { checksumsOf, declarationOf } from "../run/declarations.js";
+import { tooNew } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { declareEntry, fillEntry, type IndexPage, indexPageEntry, LEFT_OUT } from "../state/data-changes.js";
 import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
@@ -135,7 +136,7 @@ export class IndexFiller {
       const stored = machine.find(definition.name, key);
       const state = () => stateOf(stored, definition, machine.level);
       const values =
-        tooNew(stored, definition) === undefined
+        tooNew("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)
           : names.map(() => `${LEFT_OUT}the newer version ${stored?.version} wrote it`);
       objects.push({ key, revision: stored?.revision ?? 0, values });

@@ -10,9 +10,10 @@ import { operateWith } from "../../../shared/objects/operations.js";
 import type { InheritedAttempts } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/call-options.js";
+import { verdictOf } from "../run/gate.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
 import { EntryKind, readKind } from "../state/entry.js";
-import { inheritedRunner, isInherited, isRetired } from "../state/split.js";
+import { inheritedRunner, isInherited } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
@@ -42,7 +43,8 @@ export async function takeAttempts(
   const r = new ValueReader(entry);
   const batch = readKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
   if (batch === undefined || !isInherited(batch.replicaId)) throw invalid("attempts must be those of an ancestor");
-  if (isRetired(machine)) return await sendToChildren(replica, batch);
+  const verdict = verdictOf("effect", machine);
+  if (verdict === "forwarded") return await sendToChildren(replica, batch);
   const { replicaId } = batch;
   const isHere = ({ id }: Claim): boolean => machine.tasks.all.has(id);
   const holds = ({ id, attempt }: Claim): boolean => {
@@ -52,7 +54,7 @@ export async function takeAttempts(
   const [claims, reports] = [batch.claims.filter(holds), batch.reports.filter(isHere)];
   const running = claims.map(({ id }) => id);
   if (claims.length + reports.length === 0) return { isApplied: true, running };
-  if (machine.isFrozen) return { isApplied: false, running };
+  if (verdict === "waits") return { isApplied: false, running };
   await commit(replica, effectsEntry({ replicaId, claims, reports }), options.timeoutMs);
   return { isApplied: true, running };
 }

@@ -8,6 +8,7 @@
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
+import { mayRun, stops } from "../run/gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { censusEntry, sweepEntry } from "../state/data-changes.js";
@@ -38,13 +39,13 @@ export class Maintenance {
 
   async #step(): Promise<number | undefined> {
     const { machine } = this.#replica;
-    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner || machine.isFrozen) {
+    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner || !mayRun("upkeep", machine)) {
       this.#filler.reset();
       return undefined;
     }
     this.#replica.checkReadable();
     // A full disk refuses the fill, which must not hold up the sweep.
-    const isFull = this.#replica.disk?.lacksRoom() === true;
+    const isFull = this.#replica.disk?.lacksRoom() === true && stops("full", "upkeep");
     const fill = this.#filler.next(isFull);
     const { data } = machine;
     const abandoned = this.#abandoned();

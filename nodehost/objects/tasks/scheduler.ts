@@ -6,15 +6,15 @@
  * the other. The tasks of an object that has expired go to the expirer, and its messages wait.
  */
 
+import type { Delay } from "../../../shared/objects/operations.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { WaitList } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { Executor } from "../run/executor.js";
-import { expiredText } from "../run/expiry-gate.js";
+import { expiredText, mayRun, stops, workOf } from "../run/gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { hasDueTimers } from "../state/expiry.js";
-import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { isEffect, TaskKind } from "../state/task.js";
 import { fireEntry } from "../state/task-changes.js";
 import { isMessage, type Task } from "../state/task-store.js";
@@ -76,6 +76,17 @@ export class Scheduler {
     return Number.isFinite(dueMs) ? dueMs : undefined;
   }
 
+  /** The objects whose messages wait for room, or for the end of an expiry. */
+  *delays(): Iterable<Delay> {
+    for (const { tasks, backpressure } of this.#parts.waiting.objects) {
+      const [first] = tasks;
+      const what = `for ${first?.type} ${JSON.stringify(first?.key)}`;
+      const messages = tasks.filter(isMessage).length;
+      if (first !== undefined && this.#parts.expirer.has(first)) yield { what, messages, reason: expiredText(first) };
+      else yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
+    }
+  }
+
   onTimer(dueMs: number): void {
     if (dueMs >= this.#timerMs) return;
     this.#timerMs = dueMs;
@@ -107,11 +118,11 @@ export class Scheduler {
 
   async #step(): Promise<number | undefined> {
     const { election, crashGuard, waiting, expirer } = this.#parts;
-    if (!election.isRunner || this.#replica.machine.isFrozen) return void this.reset();
+    const { machine, env } = this.#replica;
+    // All kinds of task share these heaps, so the states of a shard stop them together.
+    if (!election.isRunner || !mayRun("message", machine)) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
-    const { machine, env } = this.#replica;
-    if (isPaused(machine)) return PAUSE_POLL_MS;
     const now = shardTime(this.#replica);
     const heaps = this.#currentHeaps(now);
     this.#noticeSuspects();
@@ -210,7 +221,7 @@ export class Scheduler {
     const hasExpired =
       expirer.has(task) || (hasDueTimers(machine, now) && expirer.holds(machine.find(task.type, task.key), now));
     if (!hasExpired) return waiting.joins(task);
-    if (isMessage(task)) {
+    if (stops("expired", workOf(task))) {
       expirer.hurry(task);
       waiting.add(task, () => (expirer.has(task) ? expiredText(task) : undefined));
     } else expirer.park(task);

@@ -8,6 +8,7 @@
  */
 
 import { BackgroundJob } from "../run/background-job.js";
+import { mayRun } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { encodeEntry } from "../state/outcome.js";
@@ -53,7 +54,7 @@ export class ShardClock {
   }
 
   async #step(): Promise<number | undefined> {
-    if (!this.#election.isRunner || this.#replica.machine.isFrozen) return undefined;
+    if (!this.#election.isRunner || !mayRun("upkeep", this.#replica.machine)) return undefined;
     const { env, machine, shardId } = this.#replica;
     const now = this.now();
     const ahead = aheadMs(this.#replica);

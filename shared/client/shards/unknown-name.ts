@@ -1,6 +1,6 @@
 /**
  * Tracks one call of a command or query that some hosts do not know, as happens during a rolling deployment. A host
- * normally finds out by itself whether others have the name (nodehost/objects/rollout.ts). One of version 0.2 does not,
+ * normally finds out by itself whether others have the name (nodehost/objects/calls/rollout.ts). One of version 0.2 does not,
  * so the client asks each other replica once before it believes that the name is a mistake.
  */
 import { PHRASES } from "../../codec/older-peers.js";

@@ -1,12 +1,12 @@
 /** An `authorize` that uses the state, on a leader that was replaced and does not know it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defined } from "../../shared/assert.js";
-import { isOpError } from "../../shared/errors.js";
-import { defineObject } from "../../shared/objects/define.js";
-import { returnedBy } from "../../shared/objects/handle.js";
-import { encodeValue } from "../../shared/objects/value.js";
-import { SimObjects, shardOf } from "../../test/hosts/sim-objects.js";
+import { defined } from "../../../shared/assert.js";
+import { isOpError } from "../../../shared/errors.js";
+import { defineObject } from "../../../shared/objects/define.js";
+import { returnedBy } from "../../../shared/objects/handle.js";
+import { encodeValue } from "../../../shared/objects/value.js";
+import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
 
 const KEY = "a";
 const SHARD = shardOf(KEY);

@@ -1,18 +1,18 @@
 /** The orders of a split, and what becomes of calls, messages and effects while it runs and afterwards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hasReason } from "../../shared/errors.js";
-import { operationCall } from "../../shared/objects/operations.js";
-import { type ObjectCall, typeForBrowser } from "../../shared/objects/port.js";
-import { ELSEWHERE, SplitShards } from "../../test/kit/split-shards.js";
-import { defineObject, encodeValue, objectApp } from "../objects.js";
-import { checkStateMachine } from "../testing.js";
-import { seededRandom } from "../testkit/seeded-random.js";
-import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
-import { objectMetrics } from "./metrics/object-metrics.js";
-import { levelEntry, messagesEntry, rewindEntry } from "./state/entry.js";
-import { FROZEN, freezeEntry, retireEntry, thawEntry } from "./state/split.js";
-import { plainMessage } from "./state/task.js";
+import { hasReason } from "../../../shared/errors.js";
+import { operationCall } from "../../../shared/objects/operations.js";
+import { type ObjectCall, typeForBrowser } from "../../../shared/objects/port.js";
+import { ELSEWHERE, SplitShards } from "../../../test/kit/split-shards.js";
+import { defineObject, encodeValue, objectApp } from "../../objects.js";
+import { checkStateMachine } from "../../testing.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { KeyspaceMeter } from "../metrics/keyspace-meter.js";
+import { objectMetrics } from "../metrics/object-metrics.js";
+import { levelEntry, messagesEntry, rewindEntry } from "../state/entry.js";
+import { FROZEN, freezeEntry, retireEntry, thawEntry } from "../state/split.js";
+import { plainMessage } from "../state/task.js";
 
 const INVALID = { code: "DL_ERR_INVALID_OPERATION" };
 const CHILDREN = [
@@ -113,7 +113,7 @@ test("a call that is repeated at any ancestor runs once, and listings of an ance
   assert.deepEqual(await inspect(1), await inspect(shards.shardOf("a")));
   const page = { type: "list", after: undefined };
   const listings = [
-    () => shards.replica(1).list({ shardId: 1, type: "list", limit: 10 }, {}),
+    () => shards.replica(1).reads.keys({ shardId: 1, type: "list", limit: 10 }, {}),
     () => shards.operate(1, "keys", page),
     () => shards.operate(1, "export", page),
     () => shards.operate(1, "find", { type: "list", index: "any", limit: 1, query: undefined }),
@@ -150,7 +150,7 @@ test("a forwarded call keeps its caller and its checks, and never becomes an ope
   const calls = [operationCall(1, "thaw", { splitId: 9 }), { ...operationCall(1, "caller", []), type: "@list" }];
   const ends: string[] = [];
   const [answer, fail] = [() => ends.push("answered"), () => ends.push("refused")];
-  shards.replica(1).callAll({ shardId: 1, calls, timeoutMs: 100, answer, fail, lookUp: async () => {} }, fail);
+  shards.replica(1).calls.callAll({ shardId: 1, calls, timeoutMs: 100, answer, fail, lookUp: async () => {} });
   await shards.world.run(200);
   assert.deepEqual([ends, sent], [["refused", "refused"], []]);
 });

@@ -7,13 +7,13 @@
  * Invariants: a refusal writes nothing to the log. A refusal that depends on the state rests on a linearizable read, or
  * on the state that a watch has reached.
  */
-import { OpError } from "../../shared/errors.js";
-import type { ObjectDefinition } from "../../shared/objects/define.js";
-import type { AuthorizeContext } from "../../shared/objects/definition.js";
-import type { Tree } from "../../shared/objects/value.js";
-import type { Application } from "./run/application.js";
-import { Draft } from "./state/draft.js";
-import type { Stored } from "./state/stored-object.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { AuthorizeContext } from "../../../shared/objects/definition.js";
+import type { Tree } from "../../../shared/objects/value.js";
+import type { Application } from "../run/application.js";
+import { Draft } from "../state/draft.js";
+import type { Stored } from "../state/stored-object.js";
 
 /** The first three arguments of `authorize`. */
 export interface Question {

@@ -4,9 +4,9 @@
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
  * follow, it learns with each page who of them must not get it. A web server that would not ask gets no shared stream.
  */
-import { invalid } from "../../shared/codec/arguments.js";
-import { OpError } from "../../shared/errors.js";
-import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { invalid } from "../../../shared/codec/arguments.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type Followed,
   type FollowedPage,
@@ -14,12 +14,13 @@ import {
   type PageRequest,
   type Readers,
   type Tail,
-} from "../../shared/objects/follow.js";
-import type { ObjectCall } from "../../shared/objects/port.js";
+} from "../../../shared/objects/follow.js";
+import type { ObjectCall } from "../../../shared/objects/port.js";
+import { type Application, stateOf } from "../run/application.js";
+import { tooNew } from "../run/gate.js";
+import type { ShardMachine } from "../state/machine.js";
 import { checkFollowed, followedPage, tailOf } from "./data-reads.js";
 import { type Question, type Rights, readOnly } from "./rights.js";
-import { type Application, stateOf, tooNew } from "./run/application.js";
-import type { ShardMachine } from "./state/machine.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
@@ -92,7 +93,7 @@ export class FollowRead {
     const definition = this.#definition;
     const { type, key }: Followed = this.#request;
     const stored = machine.find(type, key);
-    const refusal = tooNew(stored, definition);
+    const refusal = tooNew("follow", stored, definition);
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
     const context = readOnly(() => stateOf(stored, definition, machine.level));
     return { stamp: this.#rights.stampOf(definition, stored), context };

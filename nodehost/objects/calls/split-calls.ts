@@ -5,9 +5,8 @@
  * Invariant: a forwarded call has the id, the caller and the checks with which it arrived. The host's certificate may
  * name any caller and send any operation, so it must not turn the call of an object into more than that.
  */
-import { invalid } from "../../shared/codec/arguments.js";
-import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
-import { LIMITS } from "../../shared/limits.js";
+import { invalid } from "../../../shared/codec/arguments.js";
+import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import {
   BROWSER_MARK,
   isOperationCall,
@@ -15,37 +14,42 @@ import {
   type ObjectCall,
   type ObjectWatchOptions,
   typeForBrowser,
-} from "../../shared/objects/port.js";
-import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
-import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { CallOptions } from "../api/call-options.js";
-import { type ReplicaPort, splitError } from "./run/replica-port.js";
-import { childOf, isRetired } from "./state/split.js";
+} from "../../../shared/objects/port.js";
+import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
+import type { WatchedValue } from "../../../shared/types/watched-value.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { verdictOf, type Work } from "../run/gate.js";
+import { CALL_TIMEOUT_MS, type ReplicaPort, splitError } from "../run/replica-port.js";
+import { Waits } from "../run/waits.js";
+import { shardStateOf } from "../state/shard-state.js";
+import { childOf } from "../state/split.js";
 
-const TIMEOUT_MS = 10_000;
+/** All calls wait for the same event. */
+const NEXT_STATE = "";
 
 type Query = Omit<ObjectCall, "shardId">;
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
 export class SplitCalls {
   readonly #replica: ReplicaPort;
-  /** Each ends one wait. */
-  readonly #waits = new Set<(error?: OpError) => void>();
-  #waitingCalls = 0;
+  readonly #waits: Waits;
   #frozenSinceMs: number | undefined;
 
   constructor(replica: ReplicaPort) {
     this.#replica = replica;
+    this.#waits = new Waits(replica.env, `too many calls wait for the split of shard ${replica.shardId}`);
   }
 
-  /** Call it when the shard's part in a split may have changed. */
+  /** Call it when the state of the shard may have changed. */
   review(): void {
-    if (this.#mustWait) {
-      this.#frozenSinceMs ??= this.#replica.env.now();
-      return;
-    }
-    this.#frozenSinceMs = undefined;
-    for (const end of this.#waits) end();
+    const { env, machine, peers, shardId } = this.#replica;
+    const state = shardStateOf(machine);
+    this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
+    this.#waits.end(NEXT_STATE);
+    // The first question connects the host to the registry, which names the keyspace of a parent only until the split.
+    if (state === "frozen" || state === "retired") peers.shardOf(shardId, "");
+    // The last snapshot and the log still have the objects, and too few entries will come to replace them.
+    if (state === "retired") env.timers.soon(() => this.#replica.compact?.());
   }
 
   /** How long calls have had to wait at this replica; undefined if they need not. */
@@ -54,37 +58,24 @@ export class SplitCalls {
   }
 
   close(code: ErrorCode): void {
-    for (const end of this.#waits) end(this.#waitError(code));
+    this.#waits.close(code);
   }
 
-  /** Resolves when the shard is open or retired, to the options with the time that is left. */
-  wait<Options extends CallOptions>(options: Options, calls = 1): Promise<Options> {
-    if (!this.#mustWait) return Promise.resolve(options);
-    const { env, shardId } = this.#replica;
-    const { timeoutMs = TIMEOUT_MS, signal } = options;
-    const endMs = env.now() + timeoutMs;
-    return new Promise((resolve, reject) => {
-      if (signal?.aborted === true) throw this.#waitError("DL_ERR_CANCELED");
-      if (this.#waitingCalls >= LIMITS.objectCallsMax)
-        throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls wait for the split of shard ${shardId}`);
-      const timer = env.timers.after(timeoutMs, () => end(this.#waitError("DL_ERR_TIMEOUT")));
-      const abort = (): void => end(this.#waitError("DL_ERR_CANCELED"));
-      const end = (error?: OpError): void => {
-        this.#waits.delete(end);
-        this.#waitingCalls -= calls;
-        timer.cancel();
-        signal?.removeEventListener("abort", abort);
-        if (error === undefined) resolve({ ...options, timeoutMs: Math.max(1, Math.ceil(endMs - env.now())) });
-        else reject(error);
-      };
-      this.#waits.add(end);
-      this.#waitingCalls += calls;
-      signal?.addEventListener("abort", abort);
-    });
+  /** Resolves when the gate no longer lets this work wait, to the options with the time that is left. */
+  async wait<Options extends CallOptions>(work: Work, given: Options, calls = 1): Promise<Options> {
+    const { machine, shardId } = this.#replica;
+    let options = given;
+    while (verdictOf(work, machine) === "waits")
+      options = await this.#waits.add(NEXT_STATE, `shard ${shardId} is being split`, options, calls);
+    return options;
   }
 
   /** Passes on a call that is about this key. The shard must be retired. */
-  async forward(call: ObjectCall, key: string, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
+  async forward(
+    call: ObjectCall,
+    key: string,
+    { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions,
+  ): Promise<ObjectAnswer> {
     const { machine, peers } = this.#replica;
     const sent = { ...this.#forChild(call), shardId: childOf(machine.split, key) };
     try {
@@ -101,22 +92,13 @@ export class SplitCalls {
   watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
     const { machine, peers, shardId } = this.#replica;
     return opensLater(given.signal, async (signal) => {
-      const options = await this.wait({ ...given, signal });
-      if (!isRetired(machine)) return here(options);
+      const options = await this.wait("watch", { ...given, signal });
+      if (verdictOf("watch", machine) !== "forwarded") return here(options);
       if (peers.watch === undefined) throw splitError(shardId);
       // The first value is a linearizable read of the child, so it is not older than any that the reader has seen.
-      const limit = { timeoutMs: options.timeoutMs ?? TIMEOUT_MS, signal };
+      const limit = { timeoutMs: options.timeoutMs ?? CALL_TIMEOUT_MS, signal };
       return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query, true), key }), limit);
     });
-  }
-
-  get #mustWait(): boolean {
-    const { machine } = this.#replica;
-    return machine.isFrozen && !isRetired(machine);
-  }
-
-  #waitError(code: ErrorCode): OpError {
-    return new OpError(code, `shard ${this.#replica.shardId} is being split`, { outcome: "rejected" });
   }
 
   /** The form in which the child's gRPC service gives the call the same caller and checks (grpc/object-calls.ts). */

@@ -1,10 +1,10 @@
 /** `authorize` with the state: which state it gets, how often it is asked, and what a refusal leaves behind. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collection } from "../../shared/objects/collection.js";
-import { defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
-import type { AuthorizeContext } from "../../shared/objects/definition.js";
-import { TestObjects } from "../testkit/test-objects.js";
+import { collection } from "../../../shared/objects/collection.js";
+import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
+import type { AuthorizeContext } from "../../../shared/objects/definition.js";
+import { TestObjects } from "../../testkit/test-objects.js";
 
 const REFUSED = { code: "DL_ERR_NOT_AUTHORIZED", outcome: "rejected" };
 

@@ -5,9 +5,9 @@
  * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` others once per `ROUND_MS` and app.
  */
 
-import { PHRASES } from "../../shared/codec/older-peers.js";
-import type { Env } from "../../shared/env/env.js";
-import { detailOf, invalidBecause, OpError } from "../../shared/errors.js";
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import type { Env } from "../../../shared/env/env.js";
+import { detailOf, invalidBecause, OpError } from "../../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;

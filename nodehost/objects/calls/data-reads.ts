@@ -1,28 +1,30 @@
 /** One shard's part of `keys`, `find` and `follow`: pages of keys, of an index, and of the rows of a collection. */
 
-import { invalid } from "../../shared/codec/arguments.js";
-import { PHRASES } from "../../shared/codec/older-peers.js";
-import { firstOf } from "../../shared/codec/sorted-keys.js";
-import { detailOf, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
-import type { ObjectDefinition } from "../../shared/objects/define.js";
-import type { FindRequest, FoundPage, FoundPlace } from "../../shared/objects/find.js";
-import type { Followed, FollowedPage, PageRequest, Tail } from "../../shared/objects/follow.js";
-import { PAGE } from "../../shared/objects/operations.js";
-import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../shared/objects/order.js";
-import type { ObjectAnswer } from "../../shared/objects/port.js";
-import { decodeValue } from "../../shared/objects/value.js";
-import { shardSupports } from "../../shared/types/features.js";
-import { keyBeforeLast } from "./last-rows.js";
-import { type Application, tooNew } from "./run/application.js";
-import { isInUse } from "./run/declarations.js";
-import { hasMigrate } from "./run/row-migration.js";
-import type { StoredIndex } from "./state/index-sets.js";
-import type { ShardMachine } from "./state/machine.js";
-import { valueOfRow, versionOfRow } from "./state/row-version.js";
-import { baseVersionOf, bytesOfRow, collectionOf } from "./state/stored-object.js";
+import { invalid } from "../../../shared/codec/arguments.js";
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { firstOf } from "../../../shared/codec/sorted-keys.js";
+import { detailOf, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { FindRequest, FoundPage, FoundPlace } from "../../../shared/objects/find.js";
+import type { Followed, FollowedPage, PageRequest, Tail } from "../../../shared/objects/follow.js";
+import { PAGE } from "../../../shared/objects/operations.js";
+import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
+import type { ObjectAnswer } from "../../../shared/objects/port.js";
+import { decodeValue } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import type { Application } from "../run/application.js";
+import { isInUse } from "../run/declarations.js";
+import { tooNew } from "../run/gate.js";
+import { hasMigrate } from "../run/row-migration.js";
+import type { StoredIndex } from "../state/index-sets.js";
+import type { ShardMachine } from "../state/machine.js";
+import { valueOfRow, versionOfRow } from "../state/row-version.js";
+import type { ShardData } from "../state/shard-data.js";
+import { baseVersionOf, bytesOfRow, collectionOf } from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
-/** Objects that one read looks at while some may have expired. No page of `find` is larger. */
+/** Objects that one read looks at while some may be left out. No page of `find` is larger. */
 const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
@@ -63,11 +65,28 @@ function rowReader(
     if (stored === undefined || definition === undefined) return bytes;
     const from = versionOfRow(row, baseVersionOf(stored));
     // DL_ERR_VERSION makes the client try the other replicas.
-    const refusal = from > definition.version ? tooNew(stored, definition) : undefined;
+    const refusal = from > definition.version ? tooNew("follow", stored, definition) : undefined;
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
     if (from === definition.version || !hasMigrate(definition, followed.collection)) return bytes;
     return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
   };
+}
+
+/**
+ * The key after which a collection has `count` rows that `follow` delivers. It passes over a bounded number of keys with
+ * a fraction, so a collection that has more of these at its end gives fewer rows.
+ */
+function keyBeforeLast(
+  data: Pick<ShardData, "rowKeys">,
+  { id, last }: { id: number; last: number },
+  count: number,
+): number {
+  const range = { from: encodeRowKey(1, "first"), to: encodeRowKey(last + 1, "last"), reverse: true };
+  const integers = (keys: readonly string[]) => keys.map(decodeRowKey).filter(Number.isInteger);
+  const read = count === 0 ? [] : data.rowKeys(id, range, count);
+  let keys = integers(read);
+  if (keys.length < read.length) keys = integers(data.rowKeys(id, range, count + LAST_ROWS_MAX)).slice(0, count);
+  return Number(keys.at(-1) ?? last + 1) - 1;
 }
 
 export function followedPage(machine: ShardMachine, followed: PageRequest, application: Application): FollowedPage {
@@ -92,36 +111,36 @@ export function followedPage(machine: ShardMachine, followed: PageRequest, appli
   return { ...tail, rows, after, upTo: tail.last };
 }
 
-/** Tells by its key whether an object has expired, and so is left out. Undefined if none has. */
-export type HasExpired = ((key: string) => boolean) | undefined;
+/** Tells by its key whether a listing leaves an object out. Undefined if it leaves none out. */
+export type IsLeftOut = ((key: string) => boolean) | undefined;
 
 /** Up to `limit` keys after `after`. With `next`, objects were left out, and the keys after that one must fill the page. */
 export function keyPage(
   machine: ShardMachine,
   { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
-  hasExpired: HasExpired,
+  isLeftOut: IsLeftOut,
 ): { readonly keys: readonly string[]; readonly next?: string | undefined } {
-  if (hasExpired === undefined || limit <= 0) return { keys: machine.keys(type, after, limit) };
+  if (isLeftOut === undefined || limit <= 0) return { keys: machine.keys(type, after, limit) };
   const stored = machine.keys(type, after, Math.max(limit, SCANNED));
-  const keys = firstOf(stored, limit, (key) => !hasExpired(key));
+  const keys = firstOf(stored, limit, (key) => !isLeftOut(key));
   return { keys, next: keys.length < limit && stored.length >= SCANNED ? stored.at(-1) : undefined };
 }
 
 /**
  * `answerOf` runs the query of the request on one object. Returns a request instead of a page if it has seen only objects
- * that have expired, because clients take an empty page for the last.
+ * that are left out, because clients take an empty page for the last.
  */
 export function foundPage(
   machine: ShardMachine,
   definition: ObjectDefinition,
   request: FindRequest,
-  { answerOf, hasExpired }: { answerOf: ((key: string) => ObjectAnswer) | undefined; hasExpired: HasExpired },
+  { answerOf, isLeftOut }: { answerOf: ((key: string) => ObjectAnswer) | undefined; isLeftOut: IsLeftOut },
 ): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
   const version = state && { version: `version ${state.version} of ${state.isPlain ? definition.name : "the index"}` };
   const scan = (count: number) => {
     const stored = state === undefined ? [] : machine.data.places(state, request, count);
-    const isLive = (place: string): boolean => hasExpired?.(decodeIndexValue(place).rest) !== true;
+    const isLive = (place: string): boolean => isLeftOut?.(decodeIndexValue(place).rest) !== true;
     return { places: firstOf(stored, request.limit, isLive), last: stored.at(-1), hasMore: stored.length === count };
   };
   const first = scan(request.limit);

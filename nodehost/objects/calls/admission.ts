@@ -1,0 +1,154 @@
+/** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (rights.ts). */
+import { invalid } from "../../../shared/codec/arguments.js";
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
+import type { PageRequest } from "../../../shared/objects/follow.js";
+import type { Positioned } from "../../../shared/objects/port.js";
+import { encodeValue, type Tree } from "../../../shared/objects/value.js";
+import { type Application, AuthorizeFailure, stateOf } from "../run/application.js";
+import type { MethodCall } from "../run/executor.js";
+import { tooNew } from "../run/gate.js";
+import { type Method, publicNames, type Subject } from "../run/method.js";
+import type { MethodCounters } from "../run/method-counters.js";
+import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { AnswerKind } from "../state/outcome.js";
+import { FollowRead } from "./follow-reads.js";
+import { Rights, readOnly } from "./rights.js";
+import { UnknownMethod } from "./rollout.js";
+
+export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
+
+export type Call = Omit<MethodCall, "shardId">;
+
+/** A call that may run, unless the state refuses it. */
+export interface Admitted<Given extends Call = Call> extends Positioned {
+  readonly call: Given;
+  readonly method: Method;
+  /** False if `authorize` must still be asked, on the state that the call uses. */
+  readonly isDecided: boolean;
+}
+
+export class Admission {
+  readonly #replica: ReplicaPort;
+  readonly #application: Application;
+  readonly #counters: MethodCounters;
+  readonly #rights: Rights;
+
+  constructor(replica: ReplicaPort, application: Application, counters: MethodCounters) {
+    this.#replica = replica;
+    this.#application = application;
+    this.#counters = counters;
+    this.#rights = new Rights(application);
+  }
+
+  /** Throws unless the call may run. A call from inside is an effect's, and needs no permission. */
+  admit<Given extends Call>(call: Given, position = 0, isInside = false): Admitted<Given> {
+    const { type, key, name, args, needsSchema } = call;
+    checkKey(key);
+    const definition = this.definition(type, name);
+    const method = this.#application.methods(definition).named.get(name);
+    if (method === undefined || method.kind === "alarm") {
+      const what = PHRASES.unknownMember(type, "command or query", name);
+      throw new UnknownMethod(`${what}, expected one of ${publicNames(definition).join(", ")}`, type, name);
+    }
+    if (method.isInternal && !isInside) {
+      const what = `${method.what} is internal: only messages, timers and effects run it`;
+      throw new OpError("DL_ERR_NOT_AUTHORIZED", what);
+    }
+    if (args.length > LIMITS.objectArgumentBytesMax) {
+      const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectArgumentBytesMax}`;
+      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
+    }
+    if (call.needsAuthorize === true) demandAuthorize(definition);
+    const admitted = { call, position, method, isDecided: isInside || this.#admits(call, method) };
+    if (needsSchema !== true || method.schemas !== undefined) return admitted;
+    if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return admitted;
+    throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
+  }
+
+  /** Throws unless the caller may learn the keys of a type. */
+  admitListing(type: string, caller: string | undefined): void {
+    const definition = this.definition(type);
+    const initial = readOnly(() => stateOf(undefined, definition, this.#replica.machine.level));
+    this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
+  }
+
+  /** Throws if the caller may not follow the collection, whatever the state is. */
+  admitReader(followed: PageRequest, call: Call): FollowRead {
+    const definition = this.definition(followed.type);
+    if (call.needsAuthorize === true) demandAuthorize(definition);
+    return new FollowRead({ rights: this.#rights, application: this.#application }, definition, followed, call);
+  }
+
+  /** Throws UnknownMethod. */
+  definition(type: string, name?: string): ObjectDefinition {
+    const definition = this.#replica.machine.definitions.get(type);
+    if (definition !== undefined) return definition;
+    throw this.unknownType(type, name);
+  }
+
+  unknownType(type: string, name: string | undefined): UnknownMethod {
+    const known = [...this.#replica.machine.definitions.keys()].join(" or ");
+    return new UnknownMethod(`${PHRASES.unknownType(type)}, expected ${known}`, type, name);
+  }
+
+  /** Asks `authorize` on the state that a command is about to get. Only `confirm` may turn a no into an error. */
+  allows({ call, method: { definition } }: Admitted, subject: Pick<Subject, "state">): boolean {
+    const state = readOnly(() => subject.state(definition));
+    return this.#rights.allows(definition, call, state);
+  }
+
+  /** Throws if the committed state refuses the caller of a command. */
+  confirm({ call, method }: Admitted): void {
+    const { machine } = this.#replica;
+    const stored = machine.find(call.type, call.key);
+    // The executor ends both of these without `authorize`.
+    if (this.#wasAnswered(call) || tooNew("command", stored, method.definition) !== undefined) return;
+    this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
+  }
+
+  /** Throws unless `authorize` allows the call on this state. */
+  demand(call: Call, method: Method, state: () => Tree): void {
+    try {
+      this.#rights.demand(method.definition, call, readOnly(state));
+    } catch (error) {
+      throw this.#counted(error, call, method);
+    }
+  }
+
+  #admits(call: Call, method: Method): boolean {
+    try {
+      return this.#rights.admits(method.definition, call);
+    } catch (error) {
+      // The command has run, so its caller must not be told that it was rejected.
+      if (method.kind === "command" && this.#wasAnswered(call)) return false;
+      throw this.#counted(error, call, method);
+    }
+  }
+
+  /** True if this replica has the answer of an earlier attempt of the command. */
+  #wasAnswered({ id, caller = "" }: Call): boolean {
+    if (id === undefined) return false;
+    const { answers } = this.#replica.machine;
+    const known =
+      answers.find(id, caller) ?? (id.alias ? answers.find({ ...id, client: id.alias }, caller) : undefined);
+    return typeof known === "object";
+  }
+
+  /** Counts a refusal or failure of `authorize`, and returns it. */
+  #counted(error: unknown, call: Call, method: Method): unknown {
+    const replica = this.#replica;
+    const hasFailed = error instanceof AuthorizeFailure;
+    this.#counters.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
+    if (hasFailed) this.#application.failures.remember(replica.shardId, call, error.answer, shardTime(replica));
+    return error;
+  }
+}
+
+/** The web server has checked its own copy of the definition, which may be newer than this host's. */
+function demandAuthorize({ name, authorize }: ObjectDefinition): void {
+  if (authorize === undefined)
+    throw invalid(`${name} is not open to pages: its definition on the hosts has no authorize`);
+}

@@ -1,0 +1,282 @@
+/**
+ * The one path of a call, from gRPC, HTTP, a page, an effect or the embedded host. A single call is a batch of one.
+ *
+ *   #enter     asks the gate: the batch runs, waits for the end of a split, or goes to the shard's children
+ *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
+ *   #commands  go to the executor, after one check that this replica is the runner
+ *   #queries   are answered here (reads.ts), after one read point
+ *
+ * Invariants: each call ends exactly once, by `answer`, `fail` or `lookUp` of its batch, and no call waits for another
+ * call of the batch. A call that need not wait costs no promise of its own.
+ */
+import { OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
+import {
+  type CallBatch,
+  isOperationCall,
+  type ObjectAnswer,
+  type ObjectCall,
+  type ObjectCallOptions,
+  type Positioned,
+} from "../../../shared/objects/port.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { type Operated, runOperation, workOfOperation } from "../admin/shard-operations.js";
+import type { Arrival, Executor, MethodCall } from "../run/executor.js";
+import { refusalOf, verdictOf } from "../run/gate.js";
+import type { ReplicaPort } from "../run/replica-port.js";
+import type { RunnerElection } from "../run/runner-election.js";
+import type { ExpiryWaits } from "../tasks/expiry-waits.js";
+import type { Admission, Admitted } from "./admission.js";
+import type { Reads } from "./reads.js";
+import { UnknownMethod } from "./rollout.js";
+import type { SplitCalls } from "./split-calls.js";
+
+/** A second round follows only a change of the caller's right, so this many mean that `authorize` is erratic. */
+const ROUNDS_MAX = 10;
+
+type Batch = Omit<CallBatch, "shardId" | "timeoutMs">;
+
+/** `round` counts the runs of a command whose `authorize` uses the state, from 1. */
+type Accepted = Admitted<MethodCall> & { readonly round?: number };
+
+export interface CallParts {
+  readonly admission: Admission;
+  readonly election: RunnerElection;
+  readonly executor: Executor;
+  readonly reads: Reads;
+  readonly expiry: ExpiryWaits;
+  readonly splitCalls: SplitCalls;
+  readonly operated: Operated;
+}
+
+/** A batch of one, which settles a promise. Only such a call can be an operation: its sender's role was checked. */
+class SingleCall implements Batch {
+  readonly calls: readonly [ObjectCall];
+  readonly #options: ObjectCallOptions;
+  readonly #resolve: (answer: ObjectAnswer) => void;
+  readonly #reject: (error: unknown) => void;
+
+  constructor(
+    call: ObjectCall,
+    options: ObjectCallOptions,
+    resolve: (answer: ObjectAnswer) => void,
+    reject: (error: unknown) => void,
+  ) {
+    this.calls = [call];
+    this.#options = options;
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  answer(_: number, answer: ObjectAnswer): void {
+    this.#resolve(answer);
+  }
+
+  fail(_: number, error: unknown): void {
+    this.#reject(error);
+  }
+
+  async lookUp<Query extends Positioned>(
+    queries: readonly Query[],
+    find: (query: Query) => ObjectAnswer,
+  ): Promise<void> {
+    const { lookUp } = this.#options;
+    try {
+      for (const query of queries) this.#resolve(lookUp === undefined ? find(query) : await lookUp(() => find(query)));
+    } catch (error) {
+      this.#reject(error);
+    }
+  }
+}
+
+export class Calls {
+  readonly #replica: ReplicaPort;
+  readonly #parts: CallParts;
+
+  constructor(replica: ReplicaPort, parts: CallParts) {
+    this.#replica = replica;
+    this.#parts = parts;
+  }
+
+  /** Rejects with an OpError. */
+  call(call: ObjectCall, options: ObjectCallOptions): Promise<ObjectAnswer> {
+    return new Promise((resolve, reject) => this.#enter(new SingleCall(call, options, resolve, reject), options));
+  }
+
+  callAll(batch: CallBatch): void {
+    const { timeoutMs } = batch;
+    this.#enter(batch, timeoutMs === undefined ? {} : { timeoutMs });
+  }
+
+  #enter(batch: Batch, options: CallOptions): void {
+    const operation = batch instanceof SingleCall && isOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
+    // An effect sends its call of an object inside of an operation.
+    const callsObjects = operation === undefined || operation.name === "inside";
+    // Whether a call is a query is not known yet, and a child may have methods that this host lacks.
+    const work = callsObjects ? "command" : workOfOperation(operation.name);
+    const verdict = verdictOf(work, this.#replica.machine);
+    if (verdict === "runs") {
+      if (callsObjects) this.#admitAll(batch, options, operation !== undefined);
+      else settle(batch, 0, runOperation(this.#parts.operated, operation, options));
+    } else if (verdict === "waits") {
+      this.#parts.splitCalls.wait(work, options, batch.calls.length).then(
+        (left) => this.#enter(batch, left),
+        (error: unknown) => failBatch(batch, error),
+      );
+    } else if (verdict === "forwarded") {
+      for (const [position, call] of batch.calls.entries())
+        settle(batch, position, this.#forward(call, options, operation !== undefined));
+    } else failBatch(batch, refusalOf(this.#replica));
+  }
+
+  async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {
+    const { admission, splitCalls } = this.#parts;
+    if (!isOperationCall(call)) return await splitCalls.forward(call, call.key, options);
+    // Nobody has checked a role for it, and the child would take it for an operation of this host.
+    if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
+    const { key }: { key?: unknown } = Object(operationSpec(call.name)?.parse(call.args));
+    if (typeof key !== "string") throw refusalOf(this.#replica);
+    return await splitCalls.forward(call, key, options);
+  }
+
+  #refuseUnknown(error: UnknownMethod): Promise<never> {
+    return this.#replica.explainUnknown?.(error) ?? Promise.reject(error);
+  }
+
+  #admitAll(batch: Batch, options: CallOptions, isInside: boolean): void {
+    const { objects } = this.#replica.machine.data.tables;
+    let commands: readonly Accepted[] = NONE;
+    let queries: readonly Accepted[] = NONE;
+    let position = 0;
+    for (const sent of batch.calls) {
+      try {
+        const call = isInside ? { shardId: sent.shardId, id: sent.id, ...OPERATIONS.inside.parse(sent.args) } : sent;
+        const admitted = this.#parts.admission.admit<MethodCall>(call, position, isInside);
+        // A read that waits for the disk on this thread would stall all shards of the host.
+        const cold = objects.prefetch(call.type, call.key);
+        if (cold !== undefined) this.#runAfter(cold, admitted, batch, options);
+        else if (admitted.method.kind === "query") queries = pushed(queries, admitted);
+        else commands = pushed(commands, admitted);
+      } catch (error) {
+        if (error instanceof UnknownMethod && !isInside) settle(batch, position, this.#refuseUnknown(error));
+        else batch.fail(position, error);
+      }
+      position += 1;
+    }
+    if (queries.length > 0) void this.#queries(queries, batch, options);
+    if (commands.length > 0) this.#commands(commands, batch, options);
+  }
+
+  #runAfter(ready: Promise<unknown>, call: Accepted, batch: Batch, options: CallOptions): void {
+    ready.then(
+      () =>
+        call.method.kind === "query" ? this.#queries([call], batch, options) : this.#commands([call], batch, options),
+      (error: unknown) => batch.fail(call.position, error),
+    );
+  }
+
+  #commands(commands: readonly Accepted[], batch: Batch, options: CallOptions): void {
+    try {
+      if (this.#parts.election.check()) this.#execute(commands, batch, options);
+      else this.#executeWhenCaughtUp(commands, batch, options);
+    } catch (error) {
+      failAll(batch, commands, error);
+    }
+  }
+
+  #executeWhenCaughtUp(commands: readonly Accepted[], batch: Batch, options: CallOptions): void {
+    this.#parts.election.catchUp(options).then(
+      () => this.#execute(commands, batch, options),
+      (error: unknown) => failAll(batch, commands, error),
+    );
+  }
+
+  #execute(commands: readonly Accepted[], batch: Batch, options: CallOptions): void {
+    const { executor } = this.#parts;
+    const arrival = executor.arrival(batch, options);
+    for (const command of commands) {
+      try {
+        if (command.isDecided) executor.add(command.call, command.method, arrival, command.position);
+        else this.#executeGuarded(command, batch, arrival, options);
+      } catch (error) {
+        batch.fail(command.position, error);
+      }
+    }
+  }
+
+  /**
+   * For a command whose `authorize` uses the state. The executor asks on the state that the command would get. A yes is
+   * committed with the command's outcome. A no writes nothing, so nothing proves its state: an earlier command of the
+   * entry may never be committed, and a deposed leader may not know of an invitation. So a no reaches the caller only if
+   * a linearizable read confirms it. Otherwise the command runs again.
+   */
+  #executeGuarded(admitted: Accepted, batch: Batch, arrival: Arrival, options: CallOptions): void {
+    const { admission, executor, reads } = this.#parts;
+    const { call, method, position, round = 1 } = admitted;
+    let unconfirmed: OpError | undefined;
+    const guard: MethodCall["guard"] = (subject) => {
+      if (admission.allows(admitted, subject)) return undefined;
+      unconfirmed = new OpError("DL_ERR_DROPPED", `authorize kept changing its verdict during ${ROUNDS_MAX} runs`);
+      return unconfirmed;
+    };
+    const left = (): CallOptions => {
+      return { ...options, timeoutMs: Math.max(1, Math.ceil(arrival.deadlineMs - this.#replica.env.now())) };
+    };
+    const fail = (_: number, error: unknown): void => {
+      if (error !== unconfirmed || round === ROUNDS_MAX) batch.fail(position, error);
+      else {
+        reads
+          .read("command", left(), () => admission.confirm(admitted), call)
+          .then(
+            () => this.#commands([{ ...admitted, round: round + 1 }], batch, left()),
+            (refusal: unknown) => batch.fail(position, refusal),
+          );
+      }
+    };
+    const recipient = { answer: (_: number, answer: ObjectAnswer) => batch.answer(position, answer), fail };
+    executor.add({ ...call, guard }, method, { ...arrival, recipient }, position);
+  }
+
+  /** Never rejects. */
+  async #queries(queries: readonly Accepted[], batch: Batch, options: CallOptions): Promise<void> {
+    const arrivedMs = this.#replica.env.now();
+    const answer = (query: Admitted): ObjectAnswer => this.#parts.reads.answer(query, arrivedMs);
+    let ready = queries;
+    try {
+      await this.#replica.readPoint(options);
+      if (this.#parts.expiry.isNeeded) ready = queries.filter((query) => !this.#waits(query, batch, options, answer));
+    } catch (error) {
+      return failAll(batch, queries, error);
+    }
+    void batch.lookUp(ready, answer);
+  }
+
+  /** True if the object of the query has expired. The query is then answered later, or has failed. */
+  #waits(query: Admitted, batch: Batch, options: CallOptions, answer: (query: Admitted) => ObjectAnswer): boolean {
+    const fail = (error: unknown): void => batch.fail(query.position, error);
+    try {
+      const ended = this.#parts.expiry.wait("query", query.call, options);
+      ended?.then(() => batch.lookUp([query], answer), fail);
+      return ended !== undefined;
+    } catch (error) {
+      fail(error);
+      return true;
+    }
+  }
+}
+
+function settle(batch: Batch, position: number, answer: Promise<ObjectAnswer>): void {
+  answer.then(
+    (value) => batch.answer(position, value),
+    (error: unknown) => batch.fail(position, error),
+  );
+}
+
+function failAll(batch: Batch, calls: readonly Positioned[], error: unknown): void {
+  for (const { position } of calls) batch.fail(position, error);
+}
+
+function failBatch(batch: Batch, error: unknown): void {
+  for (const position of batch.calls.keys()) batch.fail(position, error);
+}

@@ -1,0 +1,224 @@
+/**
+ * Everything that reads objects for a caller: queries, watches, `keys`, `find` and `follow`. Any replica serves them.
+ *
+ * Invariant: an answer is made in one synchronous step, after a read point, and only if the gate lets it run then.
+ */
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { FindRequest } from "../../../shared/objects/find.js";
+import type { PageRequest } from "../../../shared/objects/follow.js";
+import { OPERATIONS } from "../../../shared/objects/operations.js";
+import {
+  isOperationCall,
+  type ObjectAnswer,
+  type ObjectCallOptions,
+  type ObjectListing,
+  type ObjectWatchOptions,
+} from "../../../shared/objects/port.js";
+import { encodeValue, type Tree } from "../../../shared/objects/value.js";
+import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
+import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { type Application, stateOf } from "../run/application.js";
+import { removedError } from "../run/executor.js";
+import { checkStillRuns, GATE, mayRun, refusalOf, tooNew, verdictOf, type Work } from "../run/gate.js";
+import type { MethodCounters } from "../run/method-counters.js";
+import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { RowDraft } from "../run/row-draft.js";
+import type { ObjectName } from "../state/expiry.js";
+import type { ShardMachine } from "../state/machine.js";
+import { AnswerKind, resultOf } from "../state/outcome.js";
+import type { Called, ExpiryWaits } from "../tasks/expiry-waits.js";
+import { type Admission, type Admitted, type Call, NO_ARGUMENTS } from "./admission.js";
+import { foundPage, type IsLeftOut, keyPage, unknownMember } from "./data-reads.js";
+import type { SplitCalls } from "./split-calls.js";
+
+type Values = AsyncIterable<WatchedValue<unknown>>;
+
+export interface ReadParts {
+  readonly application: Application;
+  readonly admission: Admission;
+  readonly counters: MethodCounters;
+  readonly expiry: ExpiryWaits;
+  readonly splitCalls: SplitCalls;
+}
+
+export class Reads {
+  readonly #replica: ReplicaPort;
+  readonly #parts: ReadParts;
+
+  constructor(replica: ReplicaPort, parts: ReadParts) {
+    this.#replica = replica;
+    this.#parts = parts;
+  }
+
+  /** A linearizable read. With `object`, it waits if that has expired. */
+  async read<T>(
+    work: Work,
+    options: ObjectCallOptions,
+    read: (machine: ShardMachine) => T,
+    object?: Called,
+  ): Promise<T> {
+    await this.#replica.readPoint(options);
+    const ended = object && this.#parts.expiry.wait(work, object, options);
+    if (ended !== undefined) await ended;
+    return options.lookUp === undefined ? this.#now(work, read) : options.lookUp(() => this.#now(work, read));
+  }
+
+  /** Runs a query that has had its read point. */
+  answer(query: Admitted, arrivedMs: number): ObjectAnswer {
+    return this.#now("query", () => this.#query("query", query, arrivedMs));
+  }
+
+  #now<T>(work: Work, read: (machine: ShardMachine) => T): T {
+    const { machine } = this.#replica;
+    this.#replica.checkReadable();
+    checkStillRuns(work, machine);
+    const answer = read(machine);
+    // The application may have caught the error of a damaged row.
+    machine.checkSound();
+    return answer;
+  }
+
+  #query(work: Work, { call, method, isDecided }: Admitted, arrivedMs = this.#replica.env.now()): ObjectAnswer {
+    const { machine, env, shardId } = this.#replica;
+    const { application, admission, counters } = this.#parts;
+    const stored = machine.find(call.type, call.key);
+    if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
+    let made: Tree | undefined;
+    const state = (): Tree => (made ??= stateOf(stored, method.definition, machine.level));
+    const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
+    const refusal = tooNew(work, stored, method.definition);
+    // DL_ERR_VERSION makes the client try the other replicas.
+    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    if (!isDecided) admission.demand(call, method, state);
+    const { answer } = application.run(method, call, subject);
+    counters.count(method, call.key, answer.kind, env.now() - arrivedMs);
+    if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
+    const result = resultOf(answer, machine.index);
+    if (result instanceof OpError) throw result;
+    return result;
+  }
+
+  /** The test for the objects of a type that the gate has this listing skip. */
+  leftOut(work: "keys" | "find", type: string): IsLeftOut {
+    const { machine } = this.#replica;
+    const { expiry } = this.#parts;
+    const definition = GATE[work].tooNew === "skips" ? machine.definitions.get(type) : undefined;
+    if (definition === undefined && !expiry.isNeeded) return undefined;
+    return (key) =>
+      expiry.holdsNow(work, { type, key }) ||
+      (definition !== undefined && tooNew(work, machine.find(type, key), definition) !== undefined);
+  }
+
+  /** Fills the page from several reads if objects are left out, because clients take a short page for the last. */
+  async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
+    this.#parts.admission.admitListing(type, caller);
+    const options = await this.#parts.splitCalls.wait("keys", given);
+    if (!mayRun("keys", this.#replica.machine)) throw refusalOf(this.#replica);
+    const all: string[] = [];
+    for (let after = first; ; ) {
+      const range = { type, after, limit: Math.min(limit, LIMITS.objectListMax) - all.length };
+      const page = (machine: ShardMachine) => keyPage(machine, range, this.leftOut("keys", type));
+      const { keys, next } = await this.read("keys", options, page);
+      all.push(...keys);
+      if (next === undefined) return all;
+      after = next;
+    }
+  }
+
+  async find(first: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const { admission } = this.#parts;
+    const { type, query: name } = first;
+    const definition = admission.definition(type);
+    admission.admitListing(type, caller);
+    if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
+      throw unknownMember(type, "query", name, definition.queries);
+    }
+    const query = (key: string): ObjectAnswer =>
+      this.#query("find", admission.admit({ type, key, name: name ?? "", args: NO_ARGUMENTS, caller }));
+    const answerOf = name === undefined ? undefined : query;
+    for (let request = first; ; ) {
+      const answer = await this.read("find", options, (machine) => {
+        const page = foundPage(machine, definition, request, { answerOf, isLeftOut: this.leftOut("find", type) });
+        return "next" in page ? page : { value: encodeValue(page, "find"), index: machine.index };
+      });
+      if (!("next" in answer)) return answer;
+      request = answer.next;
+    }
+  }
+
+  follow(followed: PageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const read = this.#parts.admission.admitReader(followed, call);
+    const page = (machine: ShardMachine): ObjectAnswer => {
+      return { value: encodeValue(read.page(machine), "follow"), index: machine.index };
+    };
+    return this.read("follow", options, page, { type: followed.type, key: followed.key });
+  }
+
+  /** The query runs again only when its own object has changed, and so does an `authorize` that uses the state. */
+  watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
+    const { admission, splitCalls } = this.#parts;
+    const named = { ...decodeWatchQuery(query), needsAuthorize };
+    const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
+    const followed = isOperationCall(call) && call.name === "follow" ? OPERATIONS.follow.parse(call.args) : undefined;
+    const here = (left: ObjectWatchOptions): Values =>
+      followed === undefined ? this.#watchQuery(call, left) : this.#watchEnd(followed, call, left);
+    if (mayRun("watch", this.#replica.machine)) return here(options);
+    if (isOperationCall(call) && followed === undefined) throw admission.unknownType(call.type, call.name);
+    return splitCalls.watch(call, (followed ?? call).key, options, here);
+  }
+
+  #watchQuery(call: Call, options: ObjectWatchOptions): Values {
+    const query = this.#perDefinition(call.type, () => {
+      const admitted = this.#parts.admission.admit(call);
+      const { kind, what } = admitted.method;
+      if (kind !== "query") throw invalidBecause("isCommand", `${PHRASES.isCommand(what)}, expected a query to watch`);
+      return admitted;
+    });
+    return this.#watch(call, options, () => this.#query("watch", query()));
+  }
+
+  /** Watches the end of a collection. */
+  #watchEnd(followed: PageRequest, call: Call, options: ObjectWatchOptions): Values {
+    const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
+    const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");
+    return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
+  }
+
+  /** Calls `admit` now, and again when the result is needed after the definition of the type was replaced. */
+  #perDefinition<T>(type: string, admit: () => T): () => T {
+    const { definitions } = this.#replica.machine;
+    let [admitted, definition] = [admit(), definitions.get(type)];
+    return () => {
+      if (definitions.get(type) !== definition) [admitted, definition] = [admit(), definitions.get(type)];
+      return admitted;
+    };
+  }
+
+  #watch(
+    { type, key }: ObjectName,
+    options: ObjectWatchOptions,
+    answer: (machine: ShardMachine) => ObjectAnswer,
+  ): Values {
+    const { expiry } = this.#parts;
+    const object = { type, key };
+    let seen: number | undefined;
+    return this.#replica.watch((machine) => {
+      // A value from after the freeze would have an index that the child has not reached.
+      if (verdictOf("watch", machine) === "waits") return UNCHANGED;
+      // The reader opens the watch again, at the child if it knows that.
+      checkStillRuns("watch", machine);
+      const revision = machine.find(type, key)?.revision ?? 0;
+      if (revision === seen) return UNCHANGED;
+      // The end of its expiry is a change of the state, after which this runs again.
+      if (expiry.holdsNow("watch", object)) {
+        expiry.hurry(object);
+        return UNCHANGED;
+      }
+      seen = revision;
+      return encodeWatchAnswer(answer(machine));
+    }, options);
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * The gate: one table that says whether work may run now, for each kind of work and each state that can be in its way.
+ * All work of a shard asks here, and no other code outside of state/ and the code of splits tests the shard's state. A
+ * new kind of work is a row and a new state is a column, so that no path can forget a state.
+ *
+ * The gate decides, and the part that has the work carries the verdict out. Calls wait in waits.ts, and tasks in the
+ * scheduler. The state machine decides again when it applies an entry, because a freeze may overtake any work.
+ */
+import type { OpError } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { ObjectName } from "../state/expiry.js";
+import type { ShardMachine } from "../state/machine.js";
+import { type ShardState, shardStateOf } from "../state/shard-state.js";
+import type { Stored } from "../state/stored-object.js";
+import { isEffect, TaskKind } from "../state/task.js";
+import { awaitsVersion, isMessage, methodOf, type Task } from "../state/task-store.js";
+import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
+
+/**
+ * Besides the states of the shard:
+ * - expired: the object is past its expiry, and is not removed yet.
+ * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
+ *   rollback.
+ * - full: the host has no room for more data. Work that adds nothing runs all the same (deletions.ts).
+ */
+export type Obstacle = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
+
+/** "forwarded": the child with the object's key does the work. "skips": the work runs, and leaves the object out. */
+export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
+
+export type Work =
+  | "command"
+  | "query"
+  | "watch"
+  | "follow"
+  | "find"
+  | "keys"
+  /** Tasks. A message may be an ask or a reply, and a timer may be an alarm. */
+  | "message"
+  | "timer"
+  | "result"
+  | "expiry"
+  | "effect"
+  /** Carrying the outbox to other shards, and taking their messages into the inbox. */
+  | "sending"
+  | "delivery"
+  /** Filling indexes, freeing rows, and committing the shard's time. */
+  | "upkeep"
+  /** Operations on many objects such as an import, on one object, and those that control a split or a backup. */
+  | "shardOperation"
+  | "objectOperation"
+  | "status"
+  | "control";
+
+type Rule = Readonly<Record<Obstacle, Verdict>>;
+
+function row([paused, frozen, retired, expired, tooNew, full]: [
+  Verdict,
+  Verdict,
+  Verdict,
+  Verdict,
+  Verdict,
+  Verdict,
+]): Rule {
+  return { paused, frozen, retired, expired, tooNew, full };
+}
+
+/**
+ * A retired shard refuses work on many objects, because its sender would take half a result for the whole. Queries wait
+ * for a frozen shard, because a child may have taken commands already.
+ */
+// biome-ignore format: the columns are aligned
+export const GATE: Readonly<Record<Work, Rule>> = {
+  //                    paused   frozen     retired      expired  tooNew     full
+  command:         row(["runs",  "waits",   "forwarded", "waits", "refused", "refused"]),
+  query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
+  watch:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
+  follow:          row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
+  find:            row(["runs",  "waits",   "refused",   "skips", "refused", "runs"]),
+  keys:            row(["runs",  "waits",   "refused",   "skips", "runs",    "runs"]),
+  message:         row(["waits", "waits",   "forwarded", "waits", "waits",   "waits"]),
+  timer:           row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
+  result:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
+  expiry:          row(["waits", "waits",   "forwarded", "runs",  "runs",    "runs"]),
+  effect:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
+  sending:         row(["waits", "runs",    "runs",      "runs",  "runs",    "runs"]),
+  delivery:        row(["runs",  "refused", "refused",   "runs",  "runs",    "refused"]),
+  upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
+  shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
+  objectOperation: row(["runs",  "waits",   "forwarded", "runs",  "runs",    "refused"]),
+  status:          row(["runs",  "runs",    "refused",   "runs",  "runs",    "runs"]),
+  control:         row(["runs",  "runs",    "runs",      "runs",  "runs",    "runs"]),
+};
+
+type Shard = Pick<ShardMachine, "received" | "split">;
+
+/** The verdict for the present state of the shard. */
+export function verdictOf(work: Work, shard: Shard): Verdict {
+  const state = shardStateOf(shard);
+  return state === "open" ? "runs" : GATE[work][state];
+}
+
+export function mayRun(work: Work, shard: Shard): boolean {
+  return verdictOf(work, shard) === "runs";
+}
+
+/** The error for work that the state of the shard refuses. A sender may try a frozen shard again. */
+export function refusalOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
+  return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
+}
+
+/** For work that has passed the gate and has waited for something else since. Throws if a freeze has overtaken it. */
+export function checkStillRuns(work: Work, shard: Shard): void {
+  if (!mayRun(work, shard)) throw frozenError();
+}
+
+/** False if the work runs in spite of the obstacle. */
+export function stops(obstacle: Obstacle, work: Work): boolean {
+  return GATE[work][obstacle] !== "runs";
+}
+
+export function workOf(task: Task): Work {
+  if (isMessage(task)) return "message";
+  if (task.kind === TaskKind.Expiry) return "expiry";
+  if (task.kind === TaskKind.Result) return "result";
+  return isEffect(task) ? "effect" : "timer";
+}
+
+/** Says why a call or message waits. */
+export function expiredText({ type, key }: ObjectName): string {
+  return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first`;
+}
+
+/** Returns an error text if a newer version has written the object, and that stops the work. */
+export function tooNew(
+  work: Work,
+  stored: Stored | undefined,
+  { name, version }: ObjectDefinition,
+): string | undefined {
+  if (stored === undefined || stored.version <= version || !stops("tooNew", work)) return undefined;
+  const what = `${name} ${JSON.stringify(stored.key)}`;
+  const ways = [
+    `deploy version ${stored.version} again`,
+    `release this code as version ${stored.version + 1} with a migrate that converts back`,
+    "or replace the object from a backup with drumline object import --replace",
+  ];
+  return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways.join(", ")}`;
+}
+
+/**
+ * Says why the task must wait for a newer version; undefined if it may run. An effect does not see its object.
+ *
+ * A task that waits is recorded as failed, which lists it and takes it out of the budget of its inbox. It is not tried
+ * again and again, so its messages keep their order. It runs at once on a host that has the version.
+ */
+export function newerReason(
+  { definitions }: Pick<ShardMachine, "definitions">,
+  task: Task,
+  stored: Stored | undefined,
+): string | undefined {
+  const definition = definitions.get(task.type);
+  const work = workOf(task);
+  if (definition === undefined || !stops("tooNew", work)) return undefined;
+  const version = task.stamp?.version ?? 0;
+  if (version <= definition.version) return isEffect(task) ? undefined : tooNew(work, stored, definition);
+  const what = `version ${version} stored this ${methodOf(task)}, and this host has version ${definition.version}`;
+  return `${what}: it runs when you deploy version ${version} or later, or use object drop`;
+}
+
+/** True if the task has waited for a version that this host has. */
+export function hasItsVersion(machine: ShardMachine, task: Task): boolean {
+  if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
+  return newerReason(machine, task, machine.find(task.type, task.key)) === undefined;
+}

@@ -1,0 +1,39 @@
+/**
+ * The states of a shard. They are replicated, and only entries change them. run/gate.ts says what may run in each.
+ *
+ *   copy of a backup                          child of a split
+ *          │                                         │
+ *          ▼     resume           freeze             ▼                 retire
+ *       paused ──────────► open ──────────► frozen: born,          ──────────► retired
+ *                               ◄──────────  or draining ► sealed    if sealed
+ *                                  thaw
+ *
+ * A copy is paused until an operator resumes it, because the original may have run its tasks already. The pause is the
+ * row of shard 0, which never sends, in the map of received message numbers. So it fits into the snapshots of every
+ * version, and a rewind of that row ends it. The phases of a frozen shard are in split.ts.
+ */
+import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { rewindEntry } from "./entry.js";
+import type { SnapshotHead } from "./snapshot.js";
+import { SplitPhase } from "./split.js";
+
+export type ShardState = "open" | "paused" | "frozen" | "retired";
+
+const PAUSE_SENDER = MASTER_SHARD;
+const PauseState = { Running: 0, Paused: 1 } as const;
+/** The row of `received` that pauses a shard. */
+export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
+
+export function shardStateOf(shard: Pick<SnapshotHead, "received" | "split">): ShardState {
+  const { phase } = shard.split;
+  if (phase === SplitPhase.Open) return isPaused(shard) ? "paused" : "open";
+  return phase === SplitPhase.Retired ? "retired" : "frozen";
+}
+
+export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean {
+  return received.get(PAUSE_SENDER) === PauseState.Paused;
+}
+
+export function resumeEntry(): Uint8Array {
+  return rewindEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
+}
