@@ -7,19 +7,22 @@ import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
+import { addsNothing } from "../../nodehost/objects/run/deletions.js";
 import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
-import { silentLogger } from "../../shared/env/env.js";
+import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { returnedBy } from "../../shared/objects/handle.js";
 import { type Operations, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
+import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { VirtualWorld } from "../hosts/virtual-world.js";
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1);
+const WATCH_POLL_MS = 100;
 
 interface Shard {
   readonly machine: ObjectMachine;
@@ -93,13 +96,23 @@ export class ObjectShards {
       .then(returnedBy);
   }
 
-  async operate<Name extends keyof Operations>(
+  operate<Name extends keyof Operations>(
     shardId: number,
     name: Name,
     argument: Operations[Name][0],
     fields: Partial<ObjectCall> = {},
   ): Promise<Operations[Name][1]> {
-    const { value } = await this.world.until(this.#send({ ...operationCall(shardId, name, argument), ...fields }));
+    return this.world.until(this.ask(shardId, name, argument, fields));
+  }
+
+  /** Like `operate`, but the time does not advance. */
+  async ask<Name extends keyof Operations>(
+    shardId: number,
+    name: Name,
+    argument: Operations[Name][0],
+    fields: Partial<ObjectCall> = {},
+  ): Promise<Operations[Name][1]> {
+    const { value } = await this.#send({ ...operationCall(shardId, name, argument), ...fields });
     return decodeValue(value) as Operations[Name][1];
   }
 
@@ -163,6 +176,7 @@ export class ObjectShards {
       peers: {
         shardOf: (_, key) => this.shardOf(key),
         call: deliver,
+        watch: (child, query, options) => this.replica(child).reads.watch(query, options),
         ...(this.mapVersion !== undefined && { mapVersion: () => this.mapVersion ?? 0 }),
       },
       time: () => this.now,
@@ -174,16 +188,23 @@ export class ObjectShards {
       wasRemoved: () => false,
       disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },
       readPoint: async () => {},
-      propose: (cmd, _, settled) =>
+      propose: (cmd, _, settled, onlyDeletes = false) =>
         this.env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
+          if (this.isDiskFull && !onlyDeletes && !addsNothing(cmd))
+            return settled({ code: "rejected", error: new OpError("DL_ERR_DISK_FULL"), index: 0 });
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);
           if (result !== undefined) settled({ code: "completed", index, result });
         }),
-      watch: () => {
-        throw new OpError("DL_ERR_NOT_IMPLEMENTED");
-      },
+      watch: (query) => this.#watch(() => query(machine), machine),
     };
+  }
+
+  async *#watch(query: () => Uint8Array, machine: ObjectMachine): AsyncGenerator<WatchedValue<unknown>> {
+    for (; ; await pause(this.env.timers, WATCH_POLL_MS)) {
+      const value = query();
+      if (value !== UNCHANGED) yield { value, index: machine.index };
+    }
   }
 }

@@ -9,12 +9,14 @@
  * Invariants: each call ends exactly once, by `answer`, `fail` or `lookUp` of its batch, and no call waits for another
  * call of the batch. A call that need not wait costs no promise of its own.
  */
+import { defined } from "../../../shared/assert.js";
 import { OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
 import {
   type CallBatch,
   isOperationCall,
+  type LookUp,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectCallOptions,
@@ -50,6 +52,8 @@ export interface CallParts {
   readonly operated: Operated;
 }
 
+const atOnce: LookUp = async (find) => find();
+
 /** A batch of one, which settles a promise. Only such a call can be an operation: its sender's role was checked. */
 class SingleCall implements Batch {
   readonly calls: readonly [ObjectCall];
@@ -77,16 +81,10 @@ class SingleCall implements Batch {
     this.#reject(error);
   }
 
-  async lookUp<Query extends Positioned>(
-    queries: readonly Query[],
-    find: (query: Query) => ObjectAnswer,
-  ): Promise<void> {
-    const { lookUp } = this.#options;
-    try {
-      for (const query of queries) this.#resolve(lookUp === undefined ? find(query) : await lookUp(() => find(query)));
-    } catch (error) {
-      this.#reject(error);
-    }
+  lookUp<Query extends Positioned>(queries: readonly Query[], find: (query: Query) => ObjectAnswer): Promise<void> {
+    const { lookUp = atOnce } = this.#options;
+    const query = defined(queries[0], "the query of a single call");
+    return lookUp(() => find(query)).then(this.#resolve, this.#reject);
   }
 }
 
@@ -249,7 +247,7 @@ export class Calls {
     } catch (error) {
       return failAll(batch, queries, error);
     }
-    void batch.lookUp(ready, answer);
+    if (ready.length > 0) void batch.lookUp(ready, answer);
   }
 
   /** True if the object of the query has expired. The query is then answered later, or has failed. */
