@@ -192,6 +192,10 @@ export const ERROR_CODES = {
     "its sync does not work, or its directory is an older copy; let the master replace the replica",
   ),
   DL_ERR_DISK_FULL: busy("the disk is full", "free disk space; the host resumes automatically"),
+  DL_ERR_HEAP_FULL: rejected(
+    "a heap is full",
+    "delete data, raise --max-old-space-size, or add hosts; writes resume automatically",
+  ),
   DL_ERR_STORAGE_FAILED: unknown(
     "the disk failed or refused access",
     "check the disk and the permissions of this user; restart the host if it has stopped",

@@ -139,6 +139,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its disk is full"
           runbook: "RUNBOOK.md#a-disk-is-full"
+      - alert: DrumlineHeapNearlyFull
+        expr: drumline_heap_live_ratio >= 0.7
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the heap of {{ $labels.instance }} is live"
+          runbook: "RUNBOOK.md#a-heap-is-full"
+      - alert: DrumlineHeapFull
+        expr: max_over_time(drumline_heap_full[1m]) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "The shards in memory of {{ $labels.instance }} refuse writes because its heap is full"
+          runbook: "RUNBOOK.md#a-heap-is-full"
       - alert: DrumlineSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(drumline_wal_write_seconds_bucket[5m]))) > 0.1
         for: 15m

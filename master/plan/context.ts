@@ -29,6 +29,8 @@ export class PlanContext {
   readonly #incoming = new Map<HostId, number>();
   /** The incoming repairs that copy a large shard. */
   readonly #incomingLarge = new Map<HostId, number>();
+  /** The heap that open and planned operations will take on each host. */
+  readonly #incomingHeap = new Map<HostId, number>();
   readonly #requests = new Map<HostId, number>();
   readonly #restarts = new Map<HostId, number>();
   readonly #steady = new Map<HostId, DataSetId | undefined>();
@@ -59,6 +61,7 @@ export class PlanContext {
   }
 
   #count(operation: Operation): void {
+    this.noteSteps(operation);
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     const joins = targetOf(operation, "join");
     if (joins !== undefined) bump(this.#incoming, joins.hostId);
@@ -272,6 +275,27 @@ export class PlanContext {
   /** Counts a repair that adds a replica to the host, if it copies a large shard. */
   noteCopy({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
+  }
+
+  /** What a replica of the shard takes of a heap; 0 if it takes none, or its leader does not say. */
+  heapBytesOf(shardId: ShardId): number {
+    return this.view.image.leaderOf(shardId, this.fresh)?.info.load?.heapBytes ?? 0;
+  }
+
+  incomingHeap(hostId: HostId): number {
+    return this.#incomingHeap.get(hostId) ?? 0;
+  }
+
+  /** Counts a copy of the shard in the heap of the host. */
+  noteHeap(shardId: ShardId, to: HostId): void {
+    this.#incomingHeap.set(to, this.incomingHeap(to) + this.heapBytesOf(shardId));
+  }
+
+  /** Counts the copies that an open or planned operation makes. During a split each member holds its shard twice. */
+  noteSteps({ shardId, kind, steps }: Pick<Operation, "shardId" | "kind" | "steps">): void {
+    const members = kind === "split" ? this.view.image.replicasOf(shardId) : [];
+    const added = steps.find((step) => step.kind === "addNonVoting")?.targets ?? [];
+    for (const { hostId } of [...members, ...added]) this.noteHeap(shardId, hostId);
   }
 
   notePlaced(hostId: HostId): void {

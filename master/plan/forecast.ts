@@ -138,6 +138,7 @@ function placeAll({ ctx, held, arrivals, blocked, delayed, crowded }: Placing, m
     taken.add(to);
     staying.push(to);
     ctx.notePlaced(to);
+    if (role !== "witness") ctx.noteHeap(shardId, to);
     const arrival = arrivals.get(to) ?? { replicas: 0, bytes: 0 };
     arrivals.set(to, { replicas: arrival.replicas + 1, bytes: arrival.bytes + meanBytes(ctx.view, hostId) });
   }

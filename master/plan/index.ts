@@ -14,9 +14,11 @@ export {
   forecastDrain,
   placeChange,
 } from "./forecast.js";
+export { heapNotes } from "./heap-notes.js";
 export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { diskWarning } from "./placement/disk-load.js";
+export { heapWarning } from "./placement/heap-room.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
 export { plan, planHosts, planSliced } from "./plan.js";
 export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";

@@ -305,10 +305,12 @@ function openWanted(
     settle({
       health: built.temporary ? status.health : "unplaceable",
       waiting: `${wantedOperation.reason}; ${built.reason}`,
+      ...(built.lacksHeap === true && !built.temporary && { lacksHeap: true }),
     });
     return built.instead === undefined ? [] : [built.instead];
   }
   ctx.repairsOpen += 1;
+  ctx.noteSteps({ shardId: shard.shardId, ...built });
   const joins = built.steps.find((s) => s.kind === "join")?.targets[0];
   if (joins !== undefined) {
     ctx.noteIncoming(joins.hostId);

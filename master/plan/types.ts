@@ -156,6 +156,8 @@ export interface ShardStatus {
   readonly waiting: string;
   /** One line for each replica that is stalled, slow or stuck. They are part of `waiting`, too. */
   readonly troubles?: readonly string[];
+  /** It needs another replica, and the hosts that may take one have no room in their heaps. */
+  readonly lacksHeap?: boolean;
 }
 
 /** An action that is not taken, with the reason. `shardId` 0: concerns the whole deployment. */

@@ -7,9 +7,7 @@ import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 
-export type Effort = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros"> & HeapUse;
-
-type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes">;
+export type Effort = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
 /** Durations of proposals on this host, since its start. */
 export type ProposalTimes = () => { readonly count: number; readonly sum: number };
@@ -23,11 +21,9 @@ const FORGET_SAMPLES = 120;
 const RATE_MS_MIN = 1_000;
 
 export class LoadMeter {
-  readonly #env: Pick<Env, "now" | "timers" | "cpuMs" | "heap">;
+  readonly #env: Pick<Env, "now" | "timers" | "cpuMs">;
   readonly #logDb: Pick<LogDb, "metrics" | "appendAgeMs">;
   #timer: TimerHandle | undefined;
-  #collections: TimerHandle | undefined;
-  #heap: HeapUse = {};
   #atMs: number;
   #cpuMs: number;
   #log: Pick<LogDbMetrics, "durableWrites" | "writeMs">;
@@ -45,7 +41,7 @@ export class LoadMeter {
   #writesPerSecond = 0;
 
   constructor(
-    env: Pick<Env, "now" | "timers" | "cpuMs" | "heap">,
+    env: Pick<Env, "now" | "timers" | "cpuMs">,
     logDb: Pick<LogDb, "metrics" | "appendAgeMs">,
     proposalTimes: ProposalTimes,
   ) {
@@ -62,15 +58,10 @@ export class LoadMeter {
   start(): void {
     this.#atMs = this.#env.now();
     this.#timer = this.#env.timers.every(SAMPLE_MS, () => this.#sample());
-    const { heap } = this.#env;
-    this.#collections = heap?.onCollected((heapLiveBytes) => {
-      this.#heap = { heapLiveBytes, heapLimitBytes: this.#heap.heapLimitBytes ?? Math.floor(heap.limitBytes()) };
-    });
   }
 
   stop(): void {
     this.#timer?.cancel();
-    this.#collections?.cancel();
   }
 
   /** A write in progress counts with its current age, so that a hanging disk shows. */
@@ -81,7 +72,6 @@ export class LoadMeter {
       loopDelayMs: Math.round(this.#loopDelayMs),
       cpuPercent: Math.round(this.#cpuPercent),
       writeMicros: Math.ceil(1_000 * (this.#proposeMs ?? 0)),
-      ...this.#heap,
     };
   }
 

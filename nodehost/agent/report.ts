@@ -1,7 +1,13 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
-import { type ClusterInfo, CONTROL_LEVEL, type MemberProgress, type NodeHostInfo } from "../../shared/types/control.js";
+import {
+  type ClusterInfo,
+  CONTROL_LEVEL,
+  type HostLoad,
+  type MemberProgress,
+  type NodeHostInfo,
+} from "../../shared/types/control.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
@@ -36,6 +42,7 @@ function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
 interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
   readonly objects?: { readonly splits?: SplitObjects } | undefined;
+  readonly heapRoom: { use(): Partial<HostLoad> };
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
   silentPeers(overMs: number): NodeHostInfo["silentPeers"];
 }
@@ -103,6 +110,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
       rssBytes: context.env.rssBytes?.() ?? 0,
       writesPerSecond: context.meter.writesPerSecond(clusterInfo),
       ...context.meter.effort(),
+      ...host.heapRoom.use(),
     },
   };
 }

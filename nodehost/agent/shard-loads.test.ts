@@ -17,7 +17,12 @@ function rig(onDisk = false) {
   };
   const replica = { shardId: 7, replicaId: 1, working: true, raft, rsm, snapshotter };
   const sizes = { of: () => 123_456, look: async () => {} };
-  const loads = new ShardLoads({ env: { now: () => now.ms }, replicas: () => [replica], sizes });
+  const loads = new ShardLoads({
+    env: { now: () => now.ms },
+    replicas: () => [replica],
+    sizes,
+    heap: { limitBytes: 0, bytesOf: () => 0 },
+  });
   /** Measures one window in which the leader has this load. */
   const window = async (writes: number, reads = 0, eachBytes = 100): Promise<ShardLoad | undefined> => {
     now.ms += 5_000;

@@ -19,6 +19,8 @@ const WINDOW_MS = 5_000;
 const NOTICEABLE: ShardLoad = { writesPerSecond: 1, readsPerSecond: 1, bytesPerSecond: 4_096, sizeBytes: 0 };
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = ["writesPerSecond", "readsPerSecond", "bytesPerSecond", "sizeBytes"] as const;
+/** The masters fill heaps by this figure, so a change is noticeable from this part of it, and of the whole heap. */
+const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
@@ -43,6 +45,7 @@ export interface ShardLoadOptions {
   readonly replicas: () => Iterable<MeteredReplica>;
   /** Sizes of on-disk state machines. */
   readonly sizes: Pick<MachineSizes, "of" | "look">;
+  readonly heap: { readonly limitBytes: number; bytesOf(shardId: ShardId): number };
 }
 
 export class ShardLoads {
@@ -85,15 +88,21 @@ export class ShardLoads {
     const isSame = known?.replicaId === replicaId && known.reads <= counts.reads && known.bytes <= counts.bytes;
     const was = isSame ? known : counts;
     const seconds = Math.max(1, nowMs - was.sinceMs) / 1_000;
+    const { heap } = this.#options;
+    const heapBytes = isLeader ? heap.bytesOf(replica.shardId) : 0;
     const load = {
       writesPerSecond: Math.round((counts.writes - was.writes) / seconds),
       readsPerSecond: Math.round((counts.reads - was.reads) / seconds),
       bytesPerSecond: Math.round((counts.bytes - was.bytes) / seconds),
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
+      ...(heapBytes > 0 && { heapBytes }),
     };
     const reported = known?.load;
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;
-    const isNew = isNoticeable(reported, load) || (isIdle && isBusy(reported));
+    const heapBefore = reported?.heapBytes ?? 0;
+    const heapStep = Math.max(NOTICEABLE_HEAP.ofShard * heapBefore, NOTICEABLE_HEAP.ofLimit * heap.limitBytes);
+    const isNew =
+      isNoticeable(reported, load) || Math.abs(heapBytes - heapBefore) > heapStep || (isIdle && isBusy(reported));
     return { ...counts, load: isNew ? load : reported };
   }
 

@@ -761,6 +761,11 @@ export abstract class HostCalls {
   }
 
   /** @internal */
+  get heapRoom(): Parts["engine"]["heapRoom"] {
+    return this.parts.engine.heapRoom;
+  }
+
+  /** @internal */
   get level(): HostLevel {
     return this.parts.level;
   }

@@ -27,6 +27,7 @@ import { FullDisk } from "./disk/full-disk.js";
 import { DiskRoom } from "./disk-room.js";
 import { Drain } from "./drain.js";
 import { Handovers } from "./hand-over.js";
+import { HeapRoom } from "./heap-room.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
 import { LogPressure } from "./log-pressure.js";
@@ -64,6 +65,7 @@ export class Engine {
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
   readonly diskRoom: DiskRoom;
+  readonly heapRoom: HeapRoom;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
   readonly #pressure: LogPressure;
@@ -137,12 +139,15 @@ export class Engine {
       send: (target, message, mayWait) => transport.send(target, message, mayWait),
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
+      heapRefusal: (replica, commands) => this.heapRoom.refusalOf(replica, commands),
     };
     this.#applying = new ApplyWatch(this.#ports, this.#replicas);
     this.#abandoned = new AbandonedMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
     this.diskRoom = new DiskRoom(this.#ports, this.#replicas);
+    const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
+    this.heapRoom = new HeapRoom({ ports: this.#ports, replicas: this.#replicas, giveUp });
     this.#fullDisk = new FullDisk({ wal: this.#wal, logger: env.logger, metrics: env.metrics });
     this.#pressure = new LogPressure({
       logDb,
@@ -158,6 +163,7 @@ export class Engine {
   /** Starts the host's periodic tick. */
   start(): void {
     if (this.#options.refusal !== undefined) this.refuseDirectory(this.#options.refusal);
+    this.heapRoom.start();
     this.#ticker = this.#options.env.timers.every(this.#options.rttMs, () => this.#tick());
   }
 
@@ -196,12 +202,18 @@ export class Engine {
       throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", `shard ${shardId}`);
     }
     this.#abandoned.checkClosed(spec.config);
+    const noRoom = this.heapRoom.signalOf(shardId, spec.config.replicaId);
+    const signal = noRoom && spec.signal ? AbortSignal.any([noRoom, spec.signal]) : (noRoom ?? spec.signal);
     return this.#locks.run(shardId, async () => {
       try {
-        const { replica, found, isFirst } = await startReplica(spec, this.#ports, this.#options.machines);
-        const over = this.#closed || this.#refusal !== undefined || spec.signal?.aborted === true;
+        const { replica, found, isFirst } = await startReplica(
+          { ...spec, signal },
+          this.#ports,
+          this.#options.machines,
+        );
+        const over = this.#closed || this.#refusal !== undefined || signal?.aborted === true;
         if (over) await replica.rsm.close();
-        spec.signal?.throwIfAborted();
+        signal?.throwIfAborted();
         this.#checkTakesPart();
         this.#replicas.set(shardId, replica);
         this.#broken.delete(shardId);
@@ -212,8 +224,10 @@ export class Engine {
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {
-        this.#noteDamage(spec, error);
-        throw error;
+        const cause: unknown = noRoom?.aborted === true ? noRoom.reason : error;
+        this.heapRoom.ended(shardId);
+        this.#noteDamage(spec, cause);
+        throw cause;
       }
     });
   }
@@ -221,6 +235,13 @@ export class Engine {
   #noteDamage({ app, config: { shardId, replicaId } }: StartSpec, error: unknown): void {
     const fault = this.#options.logDb.state({ shardId, replicaId })?.fence ?? damageText(error);
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
+  }
+
+  /** Frees the heap at once. The masters learn of the fault, and remove the member and its data. */
+  async #giveUp({ shardId, replicaId, app }: Replica, error: OpError): Promise<void> {
+    this.#broken.set(shardId, { shardId, replicaId, app, fault: damageText(error) });
+    // A state machine that fails to close is stopped all the same.
+    await this.stopReplica(shardId, replicaId).catch(() => {});
   }
 
   /** The host refuses writes because a disk is full. */
@@ -254,6 +275,7 @@ export class Engine {
     }
     await this.#locks.run(shardId, async () => {
       this.#replicas.delete(shardId);
+      this.heapRoom.ended(shardId);
       this.#peers.ended(replica);
       replica.stop(new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`));
       this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
@@ -353,7 +375,8 @@ export class Engine {
   }
 
   onPulse(from: Hello, pulse: HostPulse): void {
-    this.hosts.pulse(from, pulse, this.#options.env.now());
+    if (pulse.kind === "heap") this.heapRoom.onPulse(from, pulse);
+    else this.hosts.pulse(from, pulse, this.#options.env.now());
     this.#turns.hostsChanged();
   }
 
@@ -472,6 +495,7 @@ export class Engine {
   #shutDown(error: OpError): void {
     this.#closed = true;
     this.#ticker?.cancel();
+    this.heapRoom.stop();
     this.#turns.stop();
     for (const replica of this.#replicas.values()) replica.stop(error);
     for (const request of [...this.#watched]) request.fail("terminated", error);
@@ -485,6 +509,7 @@ export class Engine {
     const nowMs = this.#options.env.now();
     this.#wal.retry();
     this.#fullDisk.check(this.diskRoom.isOnReserve);
+    this.heapRoom.tick(nowMs);
     this.#pressure.check();
     this.#ports.handovers.check();
     this.#saves.check();

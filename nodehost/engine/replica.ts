@@ -7,7 +7,7 @@
 import { PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { EntrySession, EntryType } from "../../shared/raft/block.js";
+import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
@@ -54,6 +54,8 @@ export interface TurnPorts extends ReplicaPorts {
    * replaced the whole membership.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void;
+  /** The error for these commands if they would add to a heap that is full. */
+  heapRefusal(replica: Replica, commands: readonly Uint8Array[]): OpError | undefined;
 }
 
 /** Passes heartbeats and expired deadlines to the core; see heartbeats.ts. */
@@ -137,7 +139,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#removalGrace;
   }
 
-  get #restoring(): boolean {
+  get isRestoring(): boolean {
     return this.#restorer?.busy === true;
   }
 
@@ -286,6 +288,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const refusal =
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands, request.usesReserve) ??
+      (type === EntryType.Application ? this.#ports.heapRefusal(this, commands) : undefined) ??
       (this.#stateLacksRoom ? this.#noRoomError() : undefined);
     if (refusal !== undefined) {
       if (this.lacksRoom) this.#ports.handovers.begin(this);
@@ -406,7 +409,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** Phase 3: applies entries for at most `budgetMs`. Returns true if more are waiting. */
   apply(budgetMs: number): boolean {
-    return this.working && !this.#restoring && this.#applyLoop.run(budgetMs);
+    return this.working && !this.isRestoring && this.#applyLoop.run(budgetMs);
   }
 
   // Results from the state machine (RsmSink).
@@ -571,7 +574,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   onApplied(): void {
     const { applied } = this.rsm;
-    if (!this.working || applied <= this.#reportedApplied || this.#restoring) return;
+    if (!this.working || applied <= this.#reportedApplied || this.isRestoring) return;
     this.#reportedApplied = applied;
     this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);

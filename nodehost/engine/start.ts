@@ -80,6 +80,7 @@ export async function startReplica(spec: StartSpec, ports: TurnPorts, machines: 
  * for other errors.
  */
 export function damageText(error: unknown): string {
+  if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);
   const damaged = error instanceof MachineFailure || (isOpError(error) && DAMAGE.includes(error.code));
   return damaged ? `damaged: ${errorText(error)}` : "";
 }

@@ -1,4 +1,4 @@
-/** The part of a replica's port that knows of the disk: while that is full, it proposes only what adds nothing. */
+/** The part of a replica's port that knows of disk and heap: while one is full, it proposes only what adds nothing. */
 import type { Logger } from "../../shared/env/env.js";
 import type { LmdbRewrite, RewriteQueue } from "../../shared/lmdb/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -19,10 +19,13 @@ export function diskPort(
   machine: MachineFile,
   logger: Logger,
 ): Pick<ReplicaPort, "disk" | "propose" | "compact"> {
-  const { diskRoom } = host;
+  const { diskRoom, heapRoom } = host;
   const session = host.getNoOPSession(shardId);
   const hasFreePages = (): boolean => machine.hasFreePages === true;
-  const disk = { lacksRoom: () => diskRoom.lacksRoom(shardId, hasFreePages), refuse: () => diskRoom.refuse(shardId) };
+  const disk = {
+    lacksRoom: () => diskRoom.lacksRoom(shardId, hasFreePages) || heapRoom.refusal(shardId) !== undefined,
+    refuse: () => heapRoom.refusal(shardId) ?? diskRoom.refuse(shardId),
+  };
   if (machine.rewrite !== undefined) {
     const { problem, ...sizes } = machine.rewrite;
     if (problem === undefined)

@@ -16,6 +16,7 @@ export interface ObjectHost
     | "getShardInfo"
     | "getLeaderId"
     | "diskRoom"
+    | "heapRoom"
     | "requestSnapshot"
     // Writes and reads
     | "getNoOPSession"

@@ -16,7 +16,7 @@ export const FRAME_HEADER_BYTES = 20;
  * version it is refused.
  */
 export const WIRE_VERSION_MIN = 2;
-export const WIRE_VERSION_MAX = 3;
+export const WIRE_VERSION_MAX = 4;
 /** The same in all wire versions so far. The bodies of Hello, Accept and Refuse never change. */
 const FRAME_VERSION = 1;
 /** A shorter incomplete frame is copied, so that it does not keep a whole socket chunk in memory. */

@@ -22,6 +22,8 @@ import type {
 
 /** The first wire version with ApplyQuery and ApplyResp. */
 export const WIRE_VERSION_APPLY_QUERY = 3;
+/** The wire version of release 0.5, the first with the pulse "heap". */
+export const WIRE_VERSION_05 = 4;
 
 /** Identity of a host. The first frame on every connection. */
 export interface Hello {

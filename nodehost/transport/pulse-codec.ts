@@ -4,13 +4,14 @@
  *   1 digest   u64 sequence, u32 count, 2 × 16 u32 sums: first hash of groups 0 … 15, then the second one
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
+ *   4 heap     u8 1 if full, u64 live bytes, u64 limit; since wire version 4
  *
  * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/raft/pulse.ts for their meaning.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../shared/raft/pulse.js";
 
-const FORMS = ["digest", "held", "stale"] as const;
+const FORMS = ["digest", "held", "stale", "heap"] as const;
 const ROW_BYTES = 32;
 
 export function writePulse(w: ByteWriter, pulse: HostPulse): void {
@@ -23,6 +24,9 @@ export function writePulse(w: ByteWriter, pulse: HostPulse): void {
     case "held":
       w.u64(pulse.sequence).u16(pulse.groups);
       writeRows(w, pulse.rows);
+      return;
+    case "heap":
+      w.u8(Number(pulse.isFull)).u64(pulse.liveBytes).u64(pulse.limitBytes);
       return;
     default:
       writeRows(w, pulse.rows);
@@ -58,6 +62,8 @@ function readForm(r: ByteReader, kind: HostPulse["kind"] | undefined, form: numb
     }
     case "stale":
       return { kind, rows: readRows(r) };
+    case "heap":
+      return { kind, isFull: r.u8() === 1, liveBytes: r.u64(), limitBytes: r.u64() };
     default:
       throw new MalformedError(`unknown form of pulse ${form}`);
   }

@@ -147,6 +147,10 @@ export interface Heap {
   limitBytes(): number;
   /** Calls after each full garbage collection with the size of what is left, until canceled. */
   onCollected(call: (liveBytes: number) => void): TimerHandle;
+  /** The present size, with the garbage. Cheap to call. */
+  usedBytes?(): number;
+  /** Begins a full garbage collection, and returns before it ends. */
+  collect?(): void;
 }
 
 export const silentLogger: Logger = {

@@ -1,20 +1,48 @@
 /** Measures the heap of this process, for budgets that must refuse work before V8 ends the process. */
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
+import { measureMemory } from "node:vm";
 import { resourceLimits } from "node:worker_threads";
 import type { Heap } from "./env.js";
 
 const MIB = 1024 * 1024;
-/** V8 reports only the limit of both generations together. Without flags, the old one has about this part of it. */
+/** Without flags, the old generation has at least this part of both generations. */
 const OLD_SHARE = 0.9;
+/** The young generation has three semi-spaces. Without a flag, V8 chooses their size, up to this one. */
+const SEMI_SPACES = 3;
+const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
+
+/** V8 reports only the limit of both generations together. `flags` are those of the process. */
+export function oldGenerationBytes(wholeBytes: number, flags: string): number {
+  const flag = (name: string): number =>
+    Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
+  const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
+  // The program may have changed NODE_OPTIONS for its children, so a flag counts only if it can be true.
+  if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
+  // V8 may round the size of a semi-space up to a power of two.
+  const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
+  if (youngBytes > 0 && youngBytes < wholeBytes) return wholeBytes - youngBytes;
+  const leastBytes = wholeBytes - SEMI_SPACES * MIB * SEMI_SPACE_MIB_MAX;
+  const isResized = flag("max-old-space-size-percentage") > 0 && leastBytes > 0;
+  return isResized ? leastBytes : Math.max(leastBytes, OLD_SHARE * wholeBytes);
+}
+
+function usedBytes(): number {
+  const old = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith("new_"));
+  return old.reduce((sum, space) => sum + space.space_used_size, 0);
+}
 
 export const realHeap: Heap = {
-  limitBytes() {
-    const flags = [process.env.NODE_OPTIONS ?? "", ...process.execArgv].join(" ");
-    const given = [...flags.matchAll(/--max[-_]old[-_]space[-_]size[= ](\d+)/g)].at(-1)?.[1];
-    const { heap_size_limit: wholeBytes } = getHeapStatistics();
-    const oldBytes = MIB * (Number(given) || (resourceLimits.maxOldGenerationSizeMb ?? 0));
-    // The program may have changed NODE_OPTIONS for its children.
-    return oldBytes > 0 && oldBytes < wholeBytes ? oldBytes : OLD_SHARE * wholeBytes;
+  limitBytes: () =>
+    oldGenerationBytes(
+      getHeapStatistics().heap_size_limit,
+      [process.env.NODE_OPTIONS ?? "", ...process.execArgv].join(" "),
+    ),
+
+  usedBytes,
+
+  /** The only public way to a collection that needs no flag of V8, and marks in slices instead of stopping the process. */
+  collect() {
+    measureMemory({ execution: "eager" }).catch(() => {});
   },
 
   /** Only a full collection finalizes an object. An observer of "gc" would also be called after each minor one. */
@@ -22,8 +50,7 @@ export const realHeap: Heap = {
     let registry: FinalizationRegistry<undefined> | undefined = new FinalizationRegistry(() => {
       if (registry === undefined) return;
       registry.register({}, undefined);
-      const old = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith("new_"));
-      call(old.reduce((sum, space) => sum + space.space_used_size, 0));
+      call(usedBytes());
     });
     registry.register({}, undefined);
     return {

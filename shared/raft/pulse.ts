@@ -16,7 +16,16 @@ export interface RestRow {
   readonly memberId: ReplicaId;
 }
 
+/** Not about quiescent shards: the heap of the sender is full, or has room again. */
+export interface HeapPulse {
+  readonly kind: "heap";
+  readonly isFull: boolean;
+  readonly liveBytes: number;
+  readonly limitBytes: number;
+}
+
 export type HostPulse =
+  | HeapPulse
   /** Sums of two hashes per group, over the shards that the sender leads and the receiver should have as quiescent. */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
   /** Answer to digest `sequence`: all rows of the sender in the groups that differ (bit n of `groups` = group n). */

@@ -114,6 +114,8 @@ export interface ShardLoad {
    * directory. For objects in memory, an estimate of their encoded size with their rows. 0 if unknown.
    */
   readonly sizeBytes: number;
+  /** Estimate of what a replica takes of the heap of its host. Absent if it takes none, and before version 0.5. */
+  readonly heapBytes?: number;
 }
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */
@@ -262,9 +264,16 @@ export interface HostLoad {
    * Average time in microseconds from a proposal on this host to its answer, over some seconds; 0 if there were none.
    */
   readonly writeMicros?: number;
-  /** Used heap after the last full collection, and its limit. Absent before the first one, and before version 0.4. */
+  /**
+   * Used heap after the last full collection, with an estimate of what the shards have gained since, and its limit.
+   * Absent before version 0.4.
+   */
   readonly heapLiveBytes?: number;
   readonly heapLimitBytes?: number;
+  /** Estimate of the part that the shards take. Absent before version 0.5. */
+  readonly heapDataBytes?: number;
+  /** Its shards in memory take only deletions, because the heap is full. */
+  readonly heapFull?: boolean;
 }
 
 /** Settings with which a host must run the replicas of a shard. */

@@ -44,7 +44,8 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
     (was?.writesPerSecond === load?.writesPerSecond &&
       was?.readsPerSecond === load?.readsPerSecond &&
       was?.bytesPerSecond === load?.bytesPerSecond &&
-      was?.sizeBytes === load?.sizeBytes)
+      was?.sizeBytes === load?.sizeBytes &&
+      was?.heapBytes === load?.heapBytes)
   );
 }
 

@@ -228,6 +228,9 @@ function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
           heapLimitBytes: uint(m.heapLimitBytes, "heapLimitBytes"),
         }
       : {}),
+    ...(typeof m.heapDataBytes === "number"
+      ? { heapDataBytes: uint(m.heapDataBytes, "heapDataBytes"), heapFull: m.heapFull === true }
+      : {}),
   };
 }
 
@@ -335,6 +338,7 @@ export function shardLoadFromWire(m: drumline.v1.ShardLoad.$Properties): ShardLo
     readsPerSecond: uint(m.readsPerSecond, "readsPerSecond"),
     bytesPerSecond: uint(m.bytesPerSecond, "bytesPerSecond"),
     sizeBytes: uint(m.sizeBytes, "sizeBytes"),
+    ...(m.heapBytes ? { heapBytes: uint(m.heapBytes, "heapBytes") } : {}),
   };
 }
 

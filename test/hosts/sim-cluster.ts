@@ -39,6 +39,8 @@ export const APPS: ReadonlyMap<string, App> = new Map([[KV.name, KV]]);
 const SEGMENTS = { firstBytes: 64 * 1024, maxBytes: 256 * 1024 };
 
 export interface SimClusterOptions {
+  /** The heap of each new process on the machine. Default: it is not known. */
+  readonly heap?: (machine: SimMachine, timers: Env["timers"]) => Env["heap"];
   readonly seed?: number;
   readonly hosts?: number;
   readonly knobs?: Partial<SimKnobs>;
@@ -199,7 +201,7 @@ export class SimCluster {
       raftAddress: machine.address,
       dataDir: "/data",
       rttMs: this.#options.rttMs ?? 20,
-      env,
+      env: this.#options.heap === undefined ? env : { ...env, heap: this.#options.heap(machine, env.timers) },
       files: machine.disk,
       onFatal: (error) => machine.fatal.push(error),
       factories: {

@@ -11,6 +11,14 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["master/plan/rules.test.ts"],
   },
   {
+    id: "copies-not-counted-in-heap",
+    file: "master/plan/placement/heap-room.ts",
+    find: "ctx.incomingHeap(hostId) + shardBytes;",
+    replace: "0 * shardBytes;",
+    invariant: "a repair takes a host above its heap (M14)",
+    tests: ["test/system-sim/heaps.test.ts"],
+  },
+  {
     id: "guard-promotes-laggard",
     file: "master/plan/repair/quorum-guard.ts",
     find: "if (member === undefined || !member.live) return",

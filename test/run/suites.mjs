@@ -95,6 +95,7 @@ const SIMULATORS = [
   "test/io/io-faults.long.test.ts",
   "test/sim/sim.test.ts",
   "test/system-sim/empty-master.test.ts",
+  "test/system-sim/heaps.test.ts",
   "test/system-sim/smoke-",
   "test/system-sim/versions.test.ts",
 ];

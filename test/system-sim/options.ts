@@ -70,6 +70,8 @@ export interface SystemOptions {
   readonly goneForever: boolean;
   /** The masters know two spare masters: one that does not exist, and the spare machine, which a scenario starts. */
   readonly spareMaster?: boolean;
+  /** The limit of the heap of each host. Default: heaps are not known. */
+  readonly heapBytes?: readonly number[];
   /** There is also a keyspace of objects with this storage, and its shards are split. */
   readonly keyspace?: ObjectStorage;
 }

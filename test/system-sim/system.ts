@@ -14,6 +14,7 @@ import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
+import { SimHeap } from "../hosts/sim-heap.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
 import { askHostFrom } from "./asking.js";
 import type { SystemOptions } from "./options.js";
@@ -63,6 +64,9 @@ export class SimSystem {
   readonly withoutPlanner = new Set<number>();
   /** Processor time that each host has used. Only scenarios raise it. */
   readonly cpuMs = new Map<number, number>();
+  /** The limit with which each host starts, and the heap of its process. Empty without `options.heapBytes`. */
+  readonly heapLimits: Map<number, number>;
+  readonly heaps = new Map<number, SimHeap>();
   readonly #listeners: SystemListeners;
   readonly #buses = new Map<number, { readonly name: string; readonly bus: ProcessBus }>();
   readonly #opening = new Set<number>();
@@ -75,6 +79,7 @@ export class SimSystem {
     this.options = options;
     this.timing = deriveTiming(options.downAfterMs);
     this.#listeners = listeners;
+    this.heapLimits = new Map(options.heapBytes?.entries());
     const slowest = options.rttMs / 4;
     this.cluster = new SimCluster({
       seed: options.seed,
@@ -207,13 +212,17 @@ export class SimSystem {
     const { peerEvidenceMs, reportIntervalMs } = this.timing;
     const zone = this.zoneOf(number);
     const process = this.cluster.newProcess(machine);
+    const limitBytes = this.heapLimits.get(number);
+    const heap = limitBytes === undefined ? undefined : new SimHeap(process.env.timers, limitBytes, limitBytes / 10);
+    if (heap !== undefined) this.heaps.set(number, heap);
+    const kv = machine.sickness.infect(heap?.holding(kvApp()) ?? kvApp());
     return {
       ...process,
-      env: { ...process.env, cpuMs: () => this.cpuMs.get(number) ?? 0 },
+      env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       labels: zone === "" ? {} : { zone },
-      apps: [machine.sickness.infect(kvApp()), ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
+      apps: [kv, ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
       master: { nats: this.#connect(machine, "host"), reportIntervalMs, peerSilenceMs: peerEvidenceMs },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),
@@ -290,6 +299,7 @@ export class SimSystem {
     this.#buses.delete(number);
     this.#opening.delete(number);
     this.masters.delete(number);
+    this.heaps.delete(number);
     this.unlinkedSince.delete(number);
     if (!this.deadSince.has(number)) this.deadSince.set(number, this.world.nowMs);
     this.cluster.crash(number);

@@ -52,6 +52,23 @@ test("alerts about objects fire for lasting trouble, also while leaders move, an
   ]);
 });
 
+test("a heap that stays nearly full makes a ticket, and one that keeps refusing pages", { skip }, () =>
+  checkAlerts(
+    [
+      { at: "11m", series: { drumline_heap_live_ratio: "0.7x60" }, firing: [ticket("DrumlineHeapNearlyFull")] },
+      { at: "11m", series: { drumline_heap_live_ratio: "0.69x60" }, firing: [] },
+      // Each deletion lets a few writes pass.
+      {
+        at: "3m",
+        series: { drumline_heap_full: "1 0 ".repeat(8).trim() },
+        firing: ['{alertname="DrumlineHeapFull",severity="page"}'],
+      },
+      { at: "3m", series: { drumline_heap_full: "1 0x20" }, firing: [] },
+    ],
+    "DrumlineHeap.*",
+  ),
+);
+
 test("a split that lasts a minute pages, and three that are aborted in a row make a ticket", { skip }, () =>
   checkAlerts(
     [

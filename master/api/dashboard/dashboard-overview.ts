@@ -1,9 +1,11 @@
 /** The overview page of the dashboard, and the header of every page. */
+
 import { pick } from "../../../shared/codec/pick.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
+import { heapNotes } from "../../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { shardCounts, stallLines, stateOf } from "../../views/shard-views.js";
@@ -65,6 +67,7 @@ export function* overview(looking: Looking): Sliced<object> {
     certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
+    heapNotes: heapNotes(view, plan),
     shardCounts: counts,
     hostCounts: hostCounts(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),

@@ -7,6 +7,7 @@
  * moves as done.
  */
 
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Command, HostRecord, ShardRecord, ShardSpec } from "../../db/index.js";
 import { compareInTable, retirementOf, targetOf } from "../../db/index.js";
@@ -14,6 +15,7 @@ import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import { diskPart, isNearlyFull, isRoomy } from "../placement/disk-room.js";
+import { hasHeapFor } from "../placement/heap-room.js";
 import { compareRanks, placeReplica, spreadCost, whyNot } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import { commit } from "../repair/host-requests.js";
@@ -207,6 +209,7 @@ function move(ctx: PlanContext, facts: ShardFacts, { victim, to, reason }: Move)
   const base = { operation: "move" as const, shardId, reason: `replica ${replicaId} on ${hostId}: ${reason}`, steps };
   const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
   ctx.noteNewMove(hostId, to);
+  ctx.noteHeap(shardId, to);
   return commit(shardId, command, base.reason);
 }
 
@@ -364,6 +367,7 @@ function mayGo(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: Hos
   const taken = hostsHolding(ctx, facts);
   if (victim.role === "nonVoting" && !fillsSameSlots(ctx, spec, victim.hostId, to)) return false;
   if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true }) !== undefined) return false;
+  if (!hasHeapFor(ctx, to.hostId, shardId, HEAP_SHARES.nearlyFull)) return false;
   return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, victim.hostId)) <= 0;
 }
 

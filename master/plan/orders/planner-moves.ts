@@ -87,6 +87,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
         continue;
       }
       ctx.noteNewMove(victim.hostId, host.hostId);
+      if (victim.role !== "witness") ctx.noteHeap(shardId, host.hostId);
       ctx.noteCool(`left.${shardId}.${victim.hostId}`);
       const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
       return commit(shardId, command, `moving replica ${victim.replicaId} to ${host.hostId}: ${why}`);

@@ -1,15 +1,17 @@
 /**
  * Chooses the host of a new replica: hard filters first, then the shard's placement rules, the spread over machines and
- * zones, free disk space, the number of replicas (including planned ones), and finally the seed. Every rejected host
+ * zones, free disk space and heap, the number of replicas (including planned ones), and finally the seed. Every rejected host
  * has a reason, so that the status "unplaceable" can be explained.
  */
 
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import { isLow } from "./disk-room.js";
+import { hasHeapFor, heapShare } from "./heap-room.js";
 import type { ReaderSlot } from "./non-votings.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
 
@@ -31,8 +33,11 @@ export interface PlacementRequest {
 
 export type Placement =
   | { readonly place: ReplicaPlace }
-  /** `temporary`: the same hosts may accept the replica later. `busy`: one of them is at its limit of copies. */
-  | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean };
+  /**
+   * `temporary`: the same hosts may accept the replica later. `busy`: one of them is at its limit of copies.
+   * `lacksHeap`: one of them would take it with a larger heap.
+   */
+  | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean; readonly lacksHeap?: boolean };
 
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
 const MANY_HOSTS = 256;
@@ -68,7 +73,12 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   }
   const list = [...rejected].map(([reason, count]) => `${count} ${reason}`).sort();
   const reason = `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
-  return rejected.has(BUSY) ? { reason, temporary, busy: true } : { reason, temporary };
+  return {
+    reason,
+    temporary,
+    ...(rejected.has(BUSY) && { busy: true }),
+    ...(rejected.has(NO_HEAP) && { lacksHeap: true }),
+  };
 }
 
 /**
@@ -89,6 +99,7 @@ function placeOn({ hostId, dataSetId }: HostRecord): Placement {
   return { place: { replicaId: NEW_REPLICA, hostId, dataSetId } };
 }
 
+export const NO_HEAP = "without room in the heap";
 const BUSY = "at the limit of incoming repairs";
 const CLEARING = "still hold data that is being removed";
 /** Obstacles that soon disappear by themselves. */
@@ -110,6 +121,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (request.spec.region !== "" && host.region !== request.spec.region) return `outside region ${request.spec.region}`;
   const unfit = whyUnfit(ctx, host, request);
   if (unfit !== undefined) return unfit;
+  if (request.role !== "witness" && !hasHeapFor(ctx, host.hostId, request.shardId)) return NO_HEAP;
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return CLEARING;
   return request.limited && isBusy(ctx, host.hostId, request) ? BUSY : undefined;
@@ -181,6 +193,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       ...spread,
       matesOf(ctx, host, request.taken),
       Number(isLow(ctx, host.hostId)),
+      Number(heapShare(ctx.view.image.report(host.hostId)?.load) >= HEAP_SHARES.nearlyFull),
       ctx.load(host.hostId),
     ];
     const order = best.length === 0 ? -1 : compareRanks(rank, bestRank);

@@ -34,6 +34,7 @@ export interface NotBuilt {
   readonly reason: string;
   readonly temporary: boolean;
   readonly busy?: boolean;
+  readonly lacksHeap?: boolean;
   /** What is done in place of the operation. */
   readonly instead?: PlannedAction | undefined;
 }

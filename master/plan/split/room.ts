@@ -1,5 +1,7 @@
 /** A host holds a parent and its children at once. This tells whether it has the disk and the heap for that. */
+
 import { bytesText } from "../../../shared/codec/size-text.js";
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type ObjectStorage, storageOf } from "../../../shared/types/storage.js";
 import type { PlanContext } from "../context.js";
@@ -11,8 +13,6 @@ const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 
 const HEAP_FACTOR_MAX = 32;
 /** The objects of this shard may take more of the heap for their size than the host's other objects. */
 const UNEVEN_FACTOR = 2;
-/** V8 gives up before the heap is full. */
-const USABLE_SHARE = 0.85;
 
 /** Continues "the host has …". Undefined if there is room, or if the host does not report it. */
 export function whyNoRoom(
@@ -33,7 +33,7 @@ export function whyNoRoom(
   if (storage === "disk" || heapLimitBytes === 0) return undefined;
   const share = Math.min(1, (UNEVEN_FACTOR * sizeBytes) / Math.max(1, bytesInMemory(ctx, hostId)));
   const heapBytes = Math.min(share * heapLiveBytes, HEAP_FACTOR_MAX * sizeBytes);
-  const freeHeap = USABLE_SHARE * heapLimitBytes - heapLiveBytes;
+  const freeHeap = HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.incomingHeap(hostId);
   return freeHeap < heapBytes ? `${lack("heap", freeHeap, heapBytes)}: raise its --max-old-space-size` : undefined;
 }
 

@@ -84,7 +84,7 @@ export function answerKvQuery(pairs: KvReader, query: unknown): Uint8Array {
 }
 
 /** Converts bytes to a string with one character per byte. */
-function kvCharacters(bytes: Uint8Array): string {
+export function kvCharacters(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 

@@ -6,7 +6,7 @@
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { KV_VALUE_BYTES_MAX } from "./kv-codec.js";
-import { KvStore } from "./kv-store.js";
+import type { KvStore } from "./kv-store.js";
 
 const MAGIC = 0x3153564b;
 const PAIR_HEADER_BYTES = 6;
@@ -109,10 +109,10 @@ class Slice {
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readKvSnapshot(
+  store: KvStore,
   source: SnapshotSource,
   options: Pick<KvSaveOptions, "signal" | "giveWay">,
-): Promise<KvStore> {
-  const store = new KvStore();
+): Promise<void> {
   const decoder = new KvSnapshotDecoder((key, value) => store.set(key, value.toString("latin1"), value));
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
@@ -123,7 +123,6 @@ export async function readKvSnapshot(
   }
   const { count, hash } = decoder.finish();
   checkKvSnapshot({ count: store.size, hash: store.hash() }, { count, hash });
-  return store;
 }
 
 /** Throws MalformedError if the pairs do not match the snapshot's header. */

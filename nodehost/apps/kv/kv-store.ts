@@ -18,15 +18,23 @@ export interface KvPair {
   seenBy: number;
 }
 
+/** What a pair takes of the heap besides its characters: its objects, two strings, and its places in map and order. */
+const PAIR_BYTES = 190;
+
 export class KvStore {
   readonly #pairs = new Map<string, KvPair>();
   readonly #order = new SortedKeys();
   readonly #hash = new StateHash();
+  #characters = 0;
   #views = 0;
   #view: KvView | undefined;
 
   get size(): number {
     return this.#pairs.size;
+  }
+
+  get heapBytes(): number {
+    return this.#characters + PAIR_BYTES * this.#pairs.size;
   }
 
   hash(): string {
@@ -61,6 +69,7 @@ export class KvStore {
     if (old === undefined) return false;
     this.#view?.keep(key, old);
     this.#pairs.delete(key);
+    this.#characters -= key.length + old.value.length;
     this.#order.delete(key);
     this.#hash.remove(old.hash, old.value.length);
     return true;
@@ -89,6 +98,7 @@ export class KvStore {
     } else this.#order.add(pair.key);
     this.#view?.keep(pair.key, old);
     this.#pairs.set(pair.key, pair);
+    this.#characters += pair.value.length - (old === undefined ? -pair.key.length : old.value.length);
     this.#hash.add(pair.hash, pair.value.length);
   }
 }

@@ -5,8 +5,10 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
  * command.
  */
+import { HEAP_BYTES, ONLY_DELETES } from "../../../shared/types/heap.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
-import { answerKvQuery, applyKvCommand } from "./kv-commands.js";
+import { decodeKvCommand } from "./kv-codec.js";
+import { answerKvQuery, applyKvCommand, kvCharacters } from "./kv-commands.js";
 import { readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvView } from "./kv-store.js";
 
@@ -53,7 +55,21 @@ export class KvMachine implements ConcurrentStateMachine {
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
-    this.#store = await readKvSnapshot(source, { signal, giveWay: this.#options.giveWay });
+    // The heap may have no room for the old pairs beside the new ones. Nothing is read until the end.
+    this.#store = new KvStore();
+    await readKvSnapshot(this.#store, source, { signal, giveWay: this.#options.giveWay });
+  }
+
+  [HEAP_BYTES](): number {
+    return this.#store.heapBytes;
+  }
+
+  /** Replacing a value by one that is no longer counts, too. */
+  [ONLY_DELETES](cmd: Uint8Array): boolean {
+    const command = decodeKvCommand(cmd);
+    if (command === undefined || command.op === "delete") return true;
+    const old = command.op === "append" ? undefined : this.#store.get(kvCharacters(command.key));
+    return old !== undefined && command.value.length <= old.value.length;
   }
 
   close(): void {

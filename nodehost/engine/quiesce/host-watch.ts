@@ -317,7 +317,7 @@ export class HostWatch {
       this.#wakeLeft(host);
       if (pulse.kind === "digest") this.#onDigest(host, pulse.sequence, pulse.sums, nowMs);
       else if (pulse.kind === "held") this.#onHeld(host, pulse);
-      else this.#onStale(host, pulse.rows);
+      else if (pulse.kind === "stale") this.#onStale(host, pulse.rows);
     }
     return this.#answered;
   }

@@ -39,6 +39,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   DL_ERR_PAYLOAD_TOO_BIG: 413,
   DL_ERR_CALL_ID_REUSED: 422,
   DL_ERR_SYSTEM_BUSY: 429,
+  DL_ERR_HEAP_FULL: 507,
 };
 
 const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere", "browsersUnsupported"];

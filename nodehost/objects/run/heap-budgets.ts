@@ -6,8 +6,10 @@
  * Invariant: only the runner's decision to take work depends on these budgets. What an entry does never depends on
  * them, because replicas have different heaps.
  */
+
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
@@ -74,8 +76,6 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
 };
 
-/** V8 gives up when collections free little, which is before the heap is full. */
-const USABLE_SHARE = 0.85;
 /** Each kind keeps this part of the heap, so that an application whose own data is large can still work. */
 const SHARE_MIN = 1 / 64;
 /** A shard keeps this part of an even share, so that it still takes some work while another one fills the host. */
@@ -131,7 +131,7 @@ export class HeapBudgets {
   constructor(heap: Heap, timers: Pick<Timers, "after">) {
     this.#timers = timers;
     this.#limitBytes = heap.limitBytes();
-    const usable = USABLE_SHARE * this.#limitBytes;
+    const usable = HEAP_SHARES.full * this.#limitBytes;
     this.#room = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
       // Counted bytes may lie outside of the heap, as large arguments do.

@@ -17,6 +17,7 @@ import { justAfter } from "../../../shared/objects/order.js";
 import { ESTIMATE_BYTES, HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
+import { HEAP_BYTES } from "../../../shared/types/heap.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { MemoryTable } from "../table/memory-table.js";
 import { Answers } from "./answers.js";
@@ -118,6 +119,8 @@ export interface MachineListener extends TaskListener {
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
+/** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
+const WORK_HEAP_BYTES = 300;
 
 /** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {
@@ -631,6 +634,14 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   [ESTIMATE_BYTES](): number {
     const tables = Object.values(this.data.tables);
     return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.estimateBytes() : 0), 0);
+  }
+
+  [HEAP_BYTES](): number {
+    const { tasks, outbox, answers } = this;
+    const items = tasks.all.size + outbox.all.size + answers.clients;
+    const work = items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
+    const tables = Object.values(this.data.tables);
+    return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.heapBytes() : 0), work);
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] {

@@ -10,6 +10,10 @@ const SLICE_BYTES = 256 * 1024;
 const SMALL_BYTES = 1_000_000;
 /** Limits of the sample of one prefix. */
 const SAMPLE = { entries: 256, bytes: 1_000_000 };
+/** What an entry takes of the heap besides its value and the characters of its key: its places in map and order. */
+const ENTRY_HEAP_BYTES = 80;
+/** The heap of a value is sampled again when the size of its prefix has changed by this part. */
+const RESAMPLE_PART = 1 / 16;
 /** Its multiples spread evenly between 0 and 1, wherever they stop. */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 
@@ -18,6 +22,8 @@ interface Prefix<Value> {
   bytes: number;
   readonly values: Map<string, Value>;
   readonly order: SortedKeys;
+  /** The mean heap of an entry, and `bytes` at the time of that sample. */
+  heap?: { readonly entryBytes: number; readonly atBytes: number };
 }
 
 export class MemoryTable<Value> implements Table<Value> {
@@ -86,16 +92,39 @@ export class MemoryTable<Value> implements Table<Value> {
     return sum;
   }
 
+  /** Estimates the heap that all keys and values take. Most calls only add up the prefixes. */
+  heapBytes(): number {
+    let sum = 0;
+    for (const prefix of this.#prefixes.values()) {
+      const { bytes, values } = prefix;
+      sum += values.size * ENTRY_HEAP_BYTES;
+      if (this.#kind.isSizeExact === true) {
+        sum += bytes;
+        continue;
+      }
+      if (prefix.heap === undefined || Math.abs(bytes - prefix.heap.atBytes) > RESAMPLE_PART * bytes) {
+        prefix.heap = { entryBytes: this.#mean(prefix, (value) => this.#kind.heapSizeOf(value)), atBytes: bytes };
+      }
+      sum += values.size * prefix.heap.entryBytes;
+    }
+    return sum;
+  }
+
   /** `sizeOf` may grow with every change, so it makes busy values look large. */
-  #sampledBytes({ values, order }: Prefix<Value>): number {
+  #sampledBytes(prefix: Prefix<Value>): number {
+    return Math.round(prefix.values.size * this.#mean(prefix, (value) => this.#kind.encode(value).length));
+  }
+
+  /** The mean size of a key and its value, from a sample. */
+  #mean({ values, order }: Prefix<Value>, sizeOf: (value: Value) => number): number {
     let [entries, bytes] = [0, 0];
-    while (entries < SAMPLE.entries && bytes < SAMPLE.bytes) {
+    while (entries < Math.min(SAMPLE.entries, 2 * values.size) && bytes < SAMPLE.bytes) {
       entries += 1;
       const key = order.near((entries * GOLDEN_RATIO) % 1) ?? "";
       const value = values.get(key);
-      if (value !== undefined) bytes += key.length + this.#kind.encode(value).length;
+      if (value !== undefined) bytes += key.length + sizeOf(value);
     }
-    return Math.round((values.size * bytes) / entries);
+    return bytes / entries;
   }
 
   prefetch(): undefined {

@@ -58,6 +58,7 @@ export class DetailedMasterCalls {
       ...(s.certificates && { certificates: certificatesFromWire(s.certificates) }),
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
       stalledReplicas: s.stalledReplicas,
+      heapNotes: s.heapNotes,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
       spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),
       masters: s.masters.map((m) => ({

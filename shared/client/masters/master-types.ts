@@ -261,6 +261,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly scrub: string;
   /** Lines that name the replicas that run, but are stalled, slow or stuck. At most ten are named. */
   readonly stalledReplicas?: readonly string[];
+  /** Lines about heaps that are nearly full, or have no room for a repair. */
+  readonly heapNotes?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */

@@ -1,0 +1,333 @@
+/**
+ * Keeps the shards of a host from exhausting a heap. It measures the heap of this process, and tells the hosts of the
+ * other members while it is full, because every replica has to store what a shard accepts. Needs no master.
+ *
+ * Invariants:
+ * - Only a garbage collection makes a heap full. Estimates decide when to collect, and keep reports current.
+ * - No member is stopped or held up. Only new writes are refused, and new replicas that have no vote yet.
+ */
+import type { Gauge, Heap, TimerHandle } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import type { HeapPulse } from "../../shared/raft/pulse.js";
+import type { HostLoad } from "../../shared/types/control.js";
+import { HEAP_BYTES, HEAP_SHARES, type HeapUser, heapText, ONLY_DELETES } from "../../shared/types/heap.js";
+import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
+import { membersOf, roleOf } from "../../shared/types/membership.js";
+import { type Hello, WIRE_VERSION_05 } from "../transport/port.js";
+import type { Replica, TurnPorts } from "./replica.js";
+
+export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
+
+const LOOK_MS = 100;
+/** Time between two requested collections, for each MiB that is live. V8 ends a process that mostly collects. */
+const PAUSE_MS_PER_MIB = 5;
+/** While nothing is known to have changed, a full heap is measured after this many pauses. */
+const IDLE_PAUSES = 20;
+const TELL_MS = 1_000;
+/** A host stays full for its peers during its restart, but not after its death. */
+const PEER_FULL_MS = 15_000;
+/** A new replica is given up only if the heap has grown by this share since its start. */
+const GROWTH_SHARE = 1 / 32;
+/** The warning is repeated after the heap was this far below its threshold. */
+const WARNING_GAP = 0.05;
+/** Heap of an application's state machine for each byte of its snapshot: without a measurement, and at most. */
+const DENSITY = { assumed: 2, max: 16 };
+const WAYS_OUT = "delete data, raise --max-old-space-size, or add hosts and move replicas to them";
+
+interface NewReplica {
+  readonly replicaId: ReplicaId;
+  readonly liveBytesBefore: number;
+  /** Ends a start that restores a snapshot. */
+  readonly start: AbortController;
+}
+
+/** What the replicas of the host take of its heap. */
+interface Data {
+  readonly bytes: number;
+  /** The part of Drumline's own state machines. */
+  readonly ownBytes: number;
+}
+
+export interface HeapRoomOptions {
+  readonly ports: Pick<TurnPorts, "env" | "transport">;
+  readonly replicas: ReadonlyMap<ShardId, Replica>;
+  /** Stops a new replica, and reports it with this error as its fault. */
+  readonly giveUp: (replica: Replica, error: OpError) => void;
+}
+
+export class HeapRoom {
+  /** 0 if the heap is not known, as on simulated time. */
+  readonly limitBytes: number;
+  readonly #options: HeapRoomOptions;
+  readonly #heap: Heap | undefined;
+  readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
+  /** The heap before any replica ran. */
+  readonly #baseBytes: number;
+  readonly #newReplicas = new Map<ShardId, NewReplica>();
+  /** By host id, and by address. */
+  readonly #fullPeers = new Map<Target, { readonly error: OpError; readonly untilMs: TimeMs }>();
+  #collections: TimerHandle | undefined;
+  /** The last measurement. */
+  #liveBytes: number;
+  #dataBytes = 0;
+  /** The shares of the applications' state machines in it, and their heap for each byte of their snapshots. */
+  readonly #opaqueBytes = new WeakMap<Replica, number>();
+  #density = DENSITY.assumed;
+  #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** Set while this heap is full. Tasks that wait ask for it again and again. */
+  #refusal: OpError | undefined;
+  #hasWarned = false;
+  #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #toldMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #wasFullMs: TimeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: HeapRoomOptions) {
+    const { heap, metrics } = options.ports.env;
+    this.#options = options;
+    this.#heap = heap;
+    this.limitBytes = Math.floor(heap?.limitBytes() ?? 0);
+    this.#baseBytes = heap?.usedBytes?.() ?? 0;
+    this.#liveBytes = this.#baseBytes;
+    this.#gauges = heap && {
+      ratio: metrics.gauge("drumline_heap_live_ratio", "Share of the heap that was live after the last collection"),
+      full: metrics.gauge("drumline_heap_full", "1 while shards in memory take only deletions, as the heap is full"),
+    };
+    this.#gauges?.full.set(0);
+  }
+
+  start(): void {
+    this.#collections = this.#heap?.onCollected((liveBytes) => this.#onCollected(liveBytes));
+  }
+
+  stop(): void {
+    this.#collections?.cancel();
+  }
+
+  // Writes.
+
+  /** The error for writes that do more than delete, while the heap of any member with data is full. */
+  refusal(shardId: ShardId): OpError | undefined {
+    if (this.#refusal === undefined && this.#fullPeers.size === 0) return undefined;
+    const replica = this.#options.replicas.get(shardId);
+    if (replica === undefined || userOf(replica)?.[HEAP_BYTES] === undefined) return undefined;
+    if (this.#refusal !== undefined) return this.#refusal;
+    const { voters, nonVotings } = replica.raft.membership;
+    for (const target of [...voters.values(), ...nonVotings.values()]) {
+      const peer = this.#fullPeers.get(this.#options.ports.transport.hostAt(target) ?? target);
+      if (peer !== undefined) return peer.error;
+    }
+    return undefined;
+  }
+
+  /** Like `refusal`, for a state machine that can tell what its commands do. */
+  refusalOf(replica: Replica, commands: readonly Uint8Array[]): OpError | undefined {
+    const refusal = this.refusal(replica.shardId);
+    const user = refusal && userOf(replica);
+    return user && commands.some((command) => user[ONLY_DELETES]?.(command) === false) ? refusal : undefined;
+  }
+
+  onPulse({ hostId, raftAddress }: Hello, { isFull, liveBytes, limitBytes }: HeapPulse): void {
+    const untilMs = this.#options.ports.env.now() + PEER_FULL_MS;
+    const error = refusalBy(`the host at ${raftAddress}`, liveBytes, limitBytes);
+    for (const target of [hostId, raftAddress]) {
+      if (isFull) this.#fullPeers.set(target, { error, untilMs });
+      else this.#fullPeers.delete(target);
+    }
+  }
+
+  // New replicas.
+
+  /** Announces the first start of a replica that gets a copy of its shard. It is given up if the copy does not fit. */
+  expect(shardId: ShardId, replicaId: ReplicaId): void {
+    if (this.#heap === undefined) return;
+    const liveBytesBefore = this.#estimate(this.#sum());
+    this.#newReplicas.set(shardId, { replicaId, liveBytesBefore, start: new AbortController() });
+  }
+
+  /** Aborts with DL_ERR_HEAP_FULL if this start is that of an expected replica, and its snapshot does not fit. */
+  signalOf(shardId: ShardId, replicaId: ReplicaId): AbortSignal | undefined {
+    const expected = this.#newReplicas.get(shardId);
+    return expected?.replicaId === replicaId ? expected.start.signal : undefined;
+  }
+
+  /** The replica has stopped, or could not start. */
+  ended(shardId: ShardId): void {
+    this.#newReplicas.delete(shardId);
+  }
+
+  /** Returns true if a replica was given up. The heap is then emptier than its measurement says. */
+  #giveUpNewest(isFull: boolean): boolean {
+    const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
+    for (const [shardId, { replicaId, liveBytesBefore, start }] of [...this.#newReplicas].reverse()) {
+      const replica = this.#options.replicas.get(shardId);
+      // A restore may fill the heap as far as it was filled when the backup was made.
+      if (!isExhausted && (!isFull || replica === undefined)) continue;
+      if (this.#liveBytes - liveBytesBefore < GROWTH_SHARE * this.limitBytes) continue;
+      const what = `a copy of shard ${shardId} does not fit (${heapText(this.#liveBytes, this.limitBytes)})`;
+      const error = new OpError("DL_ERR_HEAP_FULL", `${what}: raise --max-old-space-size, or add a host`);
+      this.#options.ports.env.logger.warn({ shardId, replicaId, error: error.message }, "a new replica is given up");
+      this.#newReplicas.delete(shardId);
+      if (replica === undefined) start.abort(error);
+      else this.#options.giveUp(replica, error);
+      return true;
+    }
+    return false;
+  }
+
+  /** A replica that has applied its own addition has the data, and may be promoted at any time. */
+  #forgetMembers(): void {
+    for (const shardId of this.#newReplicas.keys()) {
+      const replica = this.#options.replicas.get(shardId);
+      if (replica === undefined || replica.isRestoring) continue;
+      const isMember = roleOf(replica.rsm.membership, replica.replicaId) !== undefined;
+      if (isMember || userOf(replica) === undefined) this.#newReplicas.delete(shardId);
+    }
+  }
+
+  // Measurements.
+
+  /** For reports; empty if the heap is not known. */
+  use(): HeapUse {
+    if (this.#heap === undefined) return {};
+    const data = this.#sum();
+    return {
+      heapLiveBytes: this.#estimate(data),
+      heapLimitBytes: this.limitBytes,
+      heapDataBytes: data.bytes,
+      heapFull: this.#refusal !== undefined,
+    };
+  }
+
+  /** Estimates what a replica of the shard takes of a heap; 0 if it takes none, or that is not known. */
+  bytesOf(shardId: ShardId): number {
+    const replica = this.#heap && this.#options.replicas.get(shardId);
+    return replica === undefined ? 0 : (ownBytesOf(replica) ?? this.#opaqueBytesOf(replica));
+  }
+
+  /** Called on the host's tick. */
+  tick(nowMs: TimeMs): void {
+    if (nowMs - this.#lookedMs < LOOK_MS) return;
+    this.#lookedMs = nowMs;
+    for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
+    if (this.#refusal !== undefined) this.#wasFullMs = nowMs;
+    // Pulses may be lost, so the end is repeated as well.
+    if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
+    if (!this.#needsCollection(nowMs)) return;
+    this.#collectedMs = nowMs;
+    this.#heap?.collect?.();
+  }
+
+  /** V8 collects only when half of the remaining room is used, and never while a process that refuses stays idle. */
+  #needsCollection(nowMs: TimeMs): boolean {
+    const isFull = this.#refusal !== undefined;
+    const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
+    if (pauses < 1 || (!isFull && (this.#heap?.usedBytes?.() ?? 0) < HEAP_SHARES.full * this.limitBytes)) return false;
+    const data = this.#sum();
+    return this.#isFull(this.#estimate(data), data) !== isFull || (isFull && pauses >= IDLE_PAUSES);
+  }
+
+  #onCollected(liveBytes: number): void {
+    const { logger, now } = this.#options.ports.env;
+    this.#forgetMembers();
+    this.#shareOut(liveBytes);
+    const data = this.#sum();
+    const share = liveBytes / this.limitBytes;
+    const fields = { heap: heapText(liveBytes, this.limitBytes) };
+    this.#liveBytes = liveBytes;
+    this.#dataBytes = data.bytes;
+    this.#collectedMs = now();
+    this.#gauges?.ratio.set(share);
+    if (share >= HEAP_SHARES.nearlyFull && !this.#hasWarned)
+      logger.warn(fields, `the heap is nearly full: ${WAYS_OUT}`);
+    this.#hasWarned = share >= HEAP_SHARES.nearlyFull - (this.#hasWarned ? WARNING_GAP : 0);
+    const isFull = this.#isFull(liveBytes, data);
+    if (this.#giveUpNewest(isFull) || isFull === (this.#refusal !== undefined)) return;
+    this.#refusal = isFull ? refusalBy("this host", liveBytes, this.limitBytes) : undefined;
+    this.#gauges?.full.set(Number(isFull));
+    if (isFull) logger.warn({ ...fields, code: "DL_ERR_HEAP_FULL" }, "the heap is full: shards in memory only delete");
+    else logger.info(fields, "the heap has room again: writes resume");
+    this.#tell();
+  }
+
+  #isFull(liveBytes: number, { ownBytes }: Data): boolean {
+    return liveBytes >= HEAP_SHARES.full * this.limitBytes && ownBytes >= HEAP_SHARES.data * this.limitBytes;
+  }
+
+  /** The last measurement, with what the shards have gained or lost since. */
+  #estimate(data: Data): number {
+    const bytes = this.#liveBytes + data.bytes - this.#dataBytes;
+    return Math.round(Math.max(0, Math.min(bytes, this.#heap?.usedBytes?.() ?? bytes)));
+  }
+
+  /** Divides what is neither the runtime's nor Drumline's among the applications' state machines, by their sizes. */
+  #shareOut(liveBytes: number): void {
+    const opaque = [...this.#options.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
+    const size = opaque.reduce((sum, replica) => sum + snapshotSizeOf(replica), 0);
+    if (size === 0) return;
+    this.#density = Math.min(DENSITY.max, Math.max(0, liveBytes - this.#baseBytes - this.#sum().ownBytes) / size);
+    for (const replica of opaque) {
+      if (!this.#newReplicas.has(replica.shardId))
+        this.#opaqueBytes.set(replica, this.#density * snapshotSizeOf(replica));
+    }
+  }
+
+  #opaqueBytesOf(replica: Replica): number {
+    return Math.round(this.#opaqueBytes.get(replica) ?? this.#density * snapshotSizeOf(replica));
+  }
+
+  #sum(): Data {
+    const sum = { bytes: 0, ownBytes: 0 };
+    for (const replica of this.#options.replicas.values()) {
+      const ownBytes = ownBytesOf(replica);
+      sum.ownBytes += ownBytes ?? 0;
+      sum.bytes += ownBytes ?? this.#opaqueBytesOf(replica);
+    }
+    return sum;
+  }
+
+  /** Hosts before 0.5 would close the connection on this pulse, so they are not told. */
+  #tell(): void {
+    const { transport, env } = this.#options.ports;
+    const isFull = this.#refusal !== undefined;
+    const pulse: HeapPulse = {
+      kind: "heap",
+      isFull,
+      liveBytes: Math.round(this.#liveBytes),
+      limitBytes: this.limitBytes,
+    };
+    const targets = new Set<Target>();
+    for (const { raft, replicaId } of this.#options.replicas.values()) {
+      for (const [id, target] of membersOf(raft.membership)) if (id !== replicaId) targets.add(target);
+    }
+    for (const target of targets) {
+      const peer = transport.peerAt?.(target);
+      // Followers may have no connection with each other yet.
+      if (peer === undefined) transport.beat(target);
+      else if (peer.wireVersionMax >= WIRE_VERSION_05) transport.pulse(target, pulse);
+    }
+    transport.flush();
+    this.#toldMs = env.now();
+  }
+}
+
+/** The state machine, if its data is in this heap. One that can be lost runs in a worker thread. */
+function userOf({ rsm: { machine, onDisk } }: Replica): HeapUser | undefined {
+  return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
+}
+
+/** Undefined for a state machine of an application in this heap, which gives no estimate. */
+function ownBytesOf(replica: Replica): number | undefined {
+  const user = userOf(replica);
+  const bytes = user === undefined ? 0 : user[HEAP_BYTES]?.();
+  return bytes && Math.round(bytes);
+}
+
+/** Before the first snapshot, the size of the log. */
+function snapshotSizeOf({ snapshotter, rsm }: Replica): number {
+  return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
+}
+
+function refusalBy(host: string, liveBytes: number, limitBytes: number): OpError {
+  const what = `${host} uses ${heapText(liveBytes, limitBytes)}, so its shards in memory take only deletions`;
+  return new OpError("DL_ERR_HEAP_FULL", `${what}: ${WAYS_OUT}`);
+}

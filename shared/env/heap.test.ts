@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { test } from "node:test";
+import { eventually } from "../../test/kit/wait.js";
+import { oldGenerationBytes, realHeap } from "./heap.js";
+
+const MIB = 2 ** 20;
+
+test("the old generation is what the young one leaves of the heap", () => {
+  const old = (wholeMib: number, flags: string): number => oldGenerationBytes(wholeMib * MIB, flags) / MIB;
+  assert.equal(old(448, "--max-semi-space-size=64"), 256);
+  assert.equal(old(448, "--max_semi_space_size 48"), 256);
+  assert.equal(old(448, "--max-old-space-size=100 --max-old-space-size=256"), 256);
+  // Flags that were set for children.
+  assert.equal(old(200, "--max-old-space-size=4096 --max-semi-space-size=128"), 180);
+});
+
+test("flags of the young generation do not change the limit", () => {
+  const program = `import(${JSON.stringify(new URL("heap.js", import.meta.url))}).then((m) => console.log(m.realHeap.limitBytes()))`;
+  const limit = (...flags: string[]): number => Number(execFileSync(process.execPath, [...flags, "-e", program]));
+  const exact = limit("--max-semi-space-size=64");
+  assert.equal(limit("--max-semi-space-size=8"), exact);
+  assert.ok(limit() <= exact && limit() >= 0.89 * exact, `${limit()} of ${exact}`);
+});
+
+test("a requested collection measures a heap that has become emptier", async (t) => {
+  const sizes: number[] = [];
+  const collections = realHeap.onCollected((bytes) => sizes.push(bytes));
+  t.after(() => collections.cancel());
+  const measured = (isRight: (bytes: number) => boolean) =>
+    eventually("a collection", () => {
+      realHeap.collect?.();
+      return sizes.splice(0).find(isRight);
+    });
+  const kept = Array.from({ length: 40 }, () => Array<number>(MIB / 8).fill(0.5));
+  const full = await measured((bytes) => bytes > 40 * MIB);
+  kept.length = 0;
+  await measured((bytes) => bytes < full - 35 * MIB);
+});

@@ -1,0 +1,142 @@
+/** A deployment of real processes whose hosts have small heaps, and shards in memory that fill them. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { KvClient } from "../../nodehost/kv.js";
+import { connect } from "../../nodehost/objects.js";
+import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { HANG_MS } from "../kit/wait.js";
+import { limitOf, MAIN, tempDir } from "./kit.js";
+
+const MODULE = `import { collection, defineObject } from "${new URL("../../nodehost/objects.js", import.meta.url)}";
+
+export const Log = defineObject("log", {
+  initial: () => ({}),
+  collections: { rows: collection() },
+  commands: {
+    add({ collections }, count) {
+      for (let i = 0; i < count; i++) collections.rows.append(String(i).padEnd(1000, "x"));
+    },
+    clear: ({ collections }) => void collections.rows.clear(),
+  },
+  queries: { size: ({ collections }) => collections.rows.size },
+});
+`;
+const PATIENT = { timeoutMs: HANG_MS };
+export const SHARDS = 4;
+/** The rows of one step. */
+export const STEP_ROWS = 200;
+
+export interface Log {
+  add(count: number): Promise<void>;
+  clear(): Promise<void>;
+  size(): Promise<number>;
+}
+
+/** Processes inherit their heap from the environment of this one. */
+function withHeap<T>(heapMib: number, start: () => T): T {
+  const before = process.env.NODE_OPTIONS ?? "";
+  process.env.NODE_OPTIONS = `--max-old-space-size=${heapMib}`;
+  try {
+    return start();
+  } finally {
+    process.env.NODE_OPTIONS = before;
+  }
+}
+
+export async function openHeaps(t: TestContext, heapsMib: readonly number[], app: "logs" | "kv") {
+  const limit = limitOf(t);
+  const directory = await tempDir();
+  const module = join(directory, "logs.mjs");
+  writeFileSync(module, MODULE);
+  const hostFlags = () => ["--app-module", module];
+  const cluster = new LocalCluster({ directory, downAfterMs: 8_000, program: MAIN, hostFlags });
+  t.after(() => cluster.stop());
+  await cluster.startBroker();
+  await cluster.startMasters(1);
+  const { control } = cluster;
+  const addHost = async (heapMib: number): Promise<void> => {
+    const dataDir = join(directory, `data-${cluster.hosts.length}`);
+    await withHeap(heapMib, () => cluster.startHostOn(dataDir));
+  };
+  await Promise.all(heapsMib.map(addHost));
+  const drumline = (line: string) =>
+    cluster.run([...line.split(" "), "--master", cluster.masters[0]?.apiAddress ?? ""]);
+  await limit.until("all hosts are up", async () => {
+    return (await control.hosts()).filter(({ state }) => state === "up").length === heapsMib.length;
+  });
+  const create =
+    app === "kv" ? `shard create --app kv --count ${SHARDS}` : `keyspace create main --app logs --shards ${SHARDS}`;
+  await limit.until("the shards are created", () => drumline(`${create} --wait`));
+  const seeds = () => cluster.liveHosts.map(({ apiAddress }) => apiAddress);
+  return {
+    cluster,
+    limit,
+    drumline,
+    addHost,
+    restart: (host: Member, heapMib: number) => withHeap(heapMib, () => cluster.restartHost(host)),
+    /** The live share of the heap, as each running host reports it. */
+    shares: () => Promise.all(seeds().map(shareAt)),
+    /** A new client. It returns the log with a number. */
+    async logs(): Promise<(number: number) => Log> {
+      if (app === "kv") return await kvLogs(t, seeds());
+      const client = await connect(seeds(), PATIENT);
+      t.after(() => client.close());
+      return (number) => client.object("log", `log-${number}`) as unknown as Log;
+    },
+  };
+}
+
+async function shareAt(apiAddress: string): Promise<number> {
+  const client = new HostClient(apiAddress);
+  try {
+    const { heapLiveBytes = 0, heapLimitBytes = 1 } = (await client.info(PATIENT)).load;
+    return heapLiveBytes / heapLimitBytes;
+  } finally {
+    client.close();
+  }
+}
+
+/** The same logs in kv: one pair for each step. */
+async function kvLogs(t: TestContext, seeds: readonly string[]): Promise<(number: number) => Log> {
+  const registry = await ShardRegistry.open(seeds);
+  const shards = new ShardClient(registry);
+  t.after(() => {
+    shards.close();
+    registry.close();
+  });
+  return (number) => {
+    const kv = new KvClient(shards, 1 + (number % SHARDS));
+    const key = `log-${number}`;
+    return {
+      add: (count) => kv.put(key, "x".repeat(1000 * count), PATIENT),
+      clear: async () => void (await kv.delete(key, PATIENT)),
+      size: async () => ((await kv.get(key, PATIENT))?.length ?? 0) / 1000,
+    };
+  };
+}
+
+/** Four hosts whose heaps are 70 % full lose one, and get a fifth. */
+export async function loseHostOfFullDeployment(t: TestContext, app: "logs" | "kv"): Promise<void> {
+  const heaps = await openHeaps(t, [96, 96, 96, 96], app);
+  const { cluster, limit, drumline } = heaps;
+  const log = await heaps.logs();
+  let count = 0;
+  while (Math.min(...(await heaps.shares())) < 0.7) {
+    for (let i = 0; i < SHARDS; i++) await log(count++).add(STEP_ROWS);
+  }
+  t.diagnostic(`before the loss: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
+  const says = (line: RegExp) => limit.until(`status says ${line}`, async () => line.test(await drumline("status")));
+  await says(/^memory +if the machine of host \S+ is lost, the others have no room/m);
+
+  await cluster.hosts[0]?.process.kill();
+  await says(/^memory +no host has room in its heap/m);
+  for (let i = 0; i < 4 * SHARDS; i++) await log(count + i).add(1);
+  await heaps.addHost(96);
+  await says(new RegExp(`${SHARDS} healthy, 0 degraded[^]*operations 0 open`));
+  t.diagnostic(`after the repair: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
+  assert.equal(cluster.liveHosts.length, 4);
+  for (let i = 0; i < count; i++) assert.equal(await log(i).size(), STEP_ROWS);
+}

@@ -1,0 +1,79 @@
+/** What Drumline's state machines say that they take of the heap, against V8's own count. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { KvMachine } from "../../nodehost/apps/kv/kv.js";
+import { collection, defineObject } from "../../nodehost/objects.js";
+import { HEAP_BYTES } from "../../shared/types/heap.js";
+import { ObjectShards } from "../kit/object-shards.js";
+import { kvPut } from "./sim-cluster.js";
+
+setFlagsFromString("--expose-gc");
+const collect: () => void = runInNewContext("gc");
+
+function liveBytes(): number {
+  collect();
+  return getHeapStatistics().used_heap_size;
+}
+
+/** `fill` runs twice, so that compiled code and caches do not count. */
+async function compare(estimate: () => number, fill: (round: number) => Promise<void> | void): Promise<void> {
+  await fill(0);
+  const [estimated, live] = [estimate(), liveBytes()];
+  await fill(1);
+  const ratio = (estimate() - estimated) / (liveBytes() - live);
+  assert.ok(ratio > 0.75 && ratio < 1.3, `the estimate is ${ratio} of the heap`);
+}
+
+for (const [count, chars] of [
+  [30_000, 8],
+  [5_000, 1_000],
+] as const) {
+  test(`kv with values of ${chars} bytes`, () => {
+    const machine = new KvMachine();
+    return compare(
+      () => machine[HEAP_BYTES](),
+      (round) => {
+        for (let i = 0; i < count; i++)
+          machine.update([{ index: i + 1, cmd: kvPut(`user-${round}-${i}`, "x".repeat(chars)) }]);
+      },
+    );
+  });
+}
+
+const Thing = defineObject("thing", {
+  initial: () => ({ name: "", items: [] as { sku: string; price: number }[] }),
+  collections: { rows: collection<string>() },
+  commands: {
+    account({ state, key }) {
+      state.name = key;
+    },
+    cart({ state }, count: number) {
+      for (let i = 0; i < count; i++) state.items.push({ sku: `sku-${i}`, price: i + 0.5 });
+    },
+    append({ collections }, count: number, chars: number) {
+      for (let i = 0; i < count; i++) collections.rows.append(String(i).padEnd(chars, "x"));
+    },
+  },
+});
+
+for (const [what, objects, name, ...args] of [
+  ["small objects", 8_000, "account"],
+  ["objects with many small values", 300, "cart", 150],
+  ["short rows", 30, "append", 1_000, 4],
+  ["long rows", 30, "append", 150, 1_000],
+] as const) {
+  test(what, () => {
+    const shards = new ObjectShards([Thing]);
+    return compare(
+      () => shards.machine()[HEAP_BYTES](),
+      async (round) => {
+        for (let from = 0; from < objects; from += 200) {
+          const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${round}-${from + i}`);
+          await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args]))));
+        }
+      },
+    );
+  });
+}

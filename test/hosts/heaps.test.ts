@@ -1,0 +1,150 @@
+/** Hosts with finite heaps and without masters, on virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { encodeKvCommand, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { type App, noOpSession } from "../../nodehost/index.js";
+import { pause, silentLogger } from "../../shared/env/env.js";
+import { kvPut, SHARD, SimCluster } from "./sim-cluster.js";
+import { SimHeap } from "./sim-heap.js";
+
+const KB = 1_000;
+const VALUE = "x".repeat(5 * KB);
+const FULL = { code: "DL_ERR_HEAP_FULL", outcome: "rejected" };
+
+/** A kv shard on the first three hosts. A tenth of each heap is not data. */
+async function open(limitsKb: readonly number[], wrap = (app: App): App => app) {
+  const heaps: SimHeap[] = [];
+  const warnings = limitsKb.map((): string[] => []);
+  const cluster: SimCluster = await SimCluster.open({
+    hosts: limitsKb.length,
+    logger: (number) => {
+      const logger = { ...silentLogger, warn: (_: object, text: string) => warnings[number]?.push(text) };
+      return Object.assign(logger, { child: () => logger });
+    },
+    heap: (machine, timers) => {
+      const limitBytes = KB * (limitsKb[machine.number] ?? 0);
+      const heap = new SimHeap(timers, limitBytes, limitBytes / 10);
+      heaps[machine.number] = heap;
+      machine.app = wrap(heap.holding(kvApp()));
+      return heap;
+    },
+  });
+  await cluster.startKv(3, { snapshotEntries: 0 });
+  const { world } = cluster;
+  const leader = await cluster.leader();
+  if (leader !== 0) await world.until(cluster.host(leader).syncRequestLeaderTransfer(SHARD, 1));
+  await world.when("the first host leads", () => cluster.leaderNow() === 0);
+  let count = 0;
+  const add = async (number = 0): Promise<void> => {
+    await cluster.put(number, `key-${count}`, VALUE);
+    count += 1;
+    await world.run(50);
+  };
+  const fill = async (times: number): Promise<void> => {
+    for (let i = 0; i < times; i++) await add();
+  };
+  const remove = (key: string) =>
+    world.until(cluster.host(0).syncPropose(noOpSession(SHARD), encodeKvCommand({ op: "delete", key: kvBytes(key) })));
+  const heap = (number: number): SimHeap => heaps[number] ?? assert.fail();
+  const shareOf = (number: number): number => heap(number).liveBytes / heap(number).limitBytes();
+  return { cluster, world, warnings, heap, add, fill, remove, shareOf };
+}
+
+test("the fullest replica stops growth on all, after a warning; deletions pass, and writes resume", async () => {
+  const { cluster, world, warnings, heap, add, fill, remove, shareOf } = await open([9_000, 9_000, 1_000]);
+  await assert.rejects(fill(200), { ...FULL, message: /host-2\.sim:7500 uses .*delete data.*--max-old-space-size/ });
+  assert.ok(shareOf(2) >= 0.85 && shareOf(2) < 0.88, `${shareOf(2)}`);
+  assert.deepEqual(
+    warnings.map((texts) => texts.filter((text) => /heap/.test(text)).map((text) => text.split(":")[0])),
+    [[], [], ["the heap is nearly full", "the heap is full"]],
+  );
+  await world.run(60_000);
+  for (const number of [0, 1, 2]) await assert.rejects(add(number), FULL);
+  const batch = cluster.host(0).proposeBatch(noOpSession(SHARD), [kvPut("key-0", ""), kvPut("new", "")]);
+  assert.equal((await world.until(batch.completed)).error?.code, FULL.code);
+  assert.match(cluster.host(2).writeHealthMetrics(), /^drumline_heap_full 1$/m);
+
+  assert.equal(await cluster.get(1, "key-0"), VALUE);
+  await cluster.put(0, "key-0", "shorter");
+  for (let i = 1; i < 10; i++) await remove(`key-${i}`);
+  await world.run(500);
+  await add();
+  assert.match(cluster.host(2).writeHealthMetrics(), /^drumline_heap_full 0$/m);
+  assert.deepEqual([heap(0).requested, heap(1).requested], [0, 0]);
+});
+
+test("a full host holds its shards for the time of a restart, but not after its death", async () => {
+  const { cluster, world, add, fill } = await open([9_000, 9_000, 1_000]);
+  await assert.rejects(fill(200), FULL);
+  cluster.crash(2);
+  await world.run(10_000);
+  await assert.rejects(add(), FULL);
+  await world.run(6_000);
+  await add();
+});
+
+test("a heap that the application has filled stops no shard, and is not collected", async () => {
+  const { heap, fill, shareOf, warnings } = await open([1_000, 1_000, 1_000]);
+  for (const number of [0, 1, 2]) heap(number).otherBytes = 800 * KB;
+  await fill(20);
+  assert.ok(shareOf(0) > 0.9);
+  assert.equal(heap(0).requested, 0);
+  assert.equal(warnings[0]?.filter((text) => /heap/.test(text)).length, 1);
+});
+
+/** Hides the machine's estimate from the host, but not from the simulated heap. */
+function opaque(app: App): App {
+  if (app.kind !== "concurrent") assert.fail();
+  const hide = {
+    get: (machine: object, name: string | symbol) => (typeof name === "symbol" ? undefined : bound(machine, name)),
+  };
+  const bound = (machine: object, name: string) => Reflect.get(machine, name)?.bind(machine);
+  const create: typeof app.create = (shardId, id) =>
+    new Proxy<ReturnType<typeof app.create>>(app.create(shardId, id), hide);
+  return { ...app, create };
+}
+
+test("an application's own state machine is warned about and sized, but not refused", async () => {
+  const { cluster, heap, fill, shareOf, warnings } = await open([1_000, 1_000, 1_000], opaque);
+  await fill(150);
+  assert.ok(shareOf(0) > 0.9);
+  assert.ok(warnings[0]?.some((text) => /heap is nearly full/.test(text)));
+  const ratio = cluster.host(0).heapRoom.bytesOf(SHARD) / heap(0).bytesOf(SHARD);
+  assert.ok(Math.abs(ratio - 1) < 0.15, `${ratio}`);
+});
+
+/** Applying takes time, as it does for a shard that can fill a real heap. */
+function gradual(app: App, { env }: SimCluster): App {
+  if (app.kind !== "concurrent") assert.fail();
+  const create: typeof app.create = async (shardId, id) => {
+    const machine = await app.create(shardId, id);
+    const update = machine.update.bind(machine);
+    machine.update = async (entries) => {
+      const results = [];
+      for (const entry of entries) results.push(...(await pause(env.timers, 100).then(() => update([entry]))));
+      return results;
+    };
+    return machine;
+  };
+  return { ...app, create };
+}
+
+for (const [limitKb, fits] of [
+  [580, false],
+  [900, true],
+] as const) {
+  test(`a new replica that ${fits ? "fits stays" : "does not fit is given up, and stops no write"}`, async () => {
+    const { cluster, world, add, fill, shareOf } = await open([9_000, 9_000, 9_000, limitKb]);
+    await fill(90);
+    const [leader, host] = [cluster.host(0), cluster.host(3)];
+    await world.until(leader.syncRequestAddNonVoting(SHARD, 4, cluster.machine(3).address, 0));
+    host.heapRoom.expect(SHARD, 4);
+    const app = gradual(cluster.appOf(3), cluster);
+    await world.until(host.startApp(new Map(), true, app, { shardId: SHARD, replicaId: 4, isNonVoting: true }));
+    await world.run(30_000);
+    const [{ fault } = assert.fail()] = host.getNodeHostInfo().clusterInfo;
+    assert.match(fault, fits ? /^$/ : /^a heap is full: a copy of shard 1 does not fit/);
+    assert.equal(shareOf(3) > 0.5, fits);
+    await add();
+  });
+}
