@@ -224,10 +224,11 @@ export class WalLog implements WalLogDb {
     await this.#enqueue(() => undefined, segmentBytes);
     // A release that was under way may have left some.
     await this.#onFiles(() => segments.idle());
-    await this.#onFiles(() => {
+    await this.#enqueue(() => {
       this.#retire();
-      return segments.trim();
+      return undefined;
     });
+    await this.#onFiles(() => segments.trim());
   }
 
   close(): Promise<void> {
@@ -341,7 +342,10 @@ export class WalLog implements WalLogDb {
     this.#pump();
   }
 
-  /** Releases the oldest segments without live entries. */
+  /**
+   * Releases the oldest segments without live entries. Must be called between two jobs of the queue: during a job the
+   * current segment may be a new one whose checkpoint is not yet durable, and the old ones then hold the only one.
+   */
   #retire(): void {
     const { segments } = this.#start;
     const { used } = segments;

@@ -1,9 +1,11 @@
 /** A log gives its space back on request, and loses nothing if that fails or is cut short. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, create, entry, Host } from "../../test/kit/logdb/log-host.js";
 import { hard, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { WalLogDb } from "./wal-logdb.js";
+import { segmentFileName } from "./wal-segments.js";
 
 const KIB = 1024;
 const LONG = { segmentSizes: { firstBytes: 1024 * KIB, maxBytes: 1024 * KIB } };
@@ -66,5 +68,34 @@ test("a crash at any moment of the shrinking keeps every entry", async () => {
     for (let index = LAST + 1; index <= LAST + 3; index++) await recovered.append([entry(A, index, 300_000)]);
     host.kill(turns);
     await assertWhole(await host.open(LONG), LAST + 3);
+  }
+});
+
+test("shrinking keeps the last checkpoint while an append begins the next segment", async () => {
+  for (let turns = 0; turns < 30; turns++) {
+    const host = new Host();
+    const db = await host.open(LONG);
+    await db.append([create(A)]);
+    for (let index = 1; index <= 4; index++) await db.append([entry(A, index, 200_000)]);
+    for (let i = 0; i < 50; i++) await settle();
+    const snapshot = { meta: makeSnapshot(A.shardId, 4, 1), reset: false };
+    await db.append([{ ...A, hardState: hard(1, 4), snapshot, compactTo: 4 }]);
+    const next = `/wal/${segmentFileName(host.used()[1]?.id ?? 0)}`;
+    let hasBegunNext = false;
+    host.disk.fault = ({ kind, path }) => {
+      if (kind !== "write" || path !== next) return undefined;
+      hasBegunNext = true;
+      return "stuck";
+    };
+    void db.shrink(1024 * KIB).catch(() => {});
+    for (let i = 0; i < turns; i++) await Promise.resolve();
+    void db.append([entry(A, 5, 300_000)]).catch(() => {});
+    for (let i = 0; i < 50; i++) await settle();
+    assert.ok(hasBegunNext);
+    // The write that is in flight does not reach the disk.
+    host.disk.crash(() => 0);
+    host.kill();
+    const state = (await host.open(LONG)).state(A);
+    assert.deepEqual([state?.hardState, state?.damage], [hard(1, 4), undefined], `after ${turns} turns`);
   }
 });
