@@ -2,9 +2,11 @@
  * Tests random commands and bytes: applying them never throws and is deterministic, and replay and restore give the
  * same hash.
  */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { confirm, create, facts, membership, settings, withShard } from "../../test/kit/db/db-fixtures.js";
 import {
   applyBytes,
@@ -305,7 +307,7 @@ test("commands survive encoding and decoding", () => {
 test("M8, D19: apply is total: any bytes give a typed result; cut or altered commands never throw", () => {
   const state = withShard();
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(command.map(encodeCommand))), (bytes) => {
       assert.equal(typeof applyBytes(state, bytes).code, "string");
     }),
   );

@@ -1,4 +1,5 @@
 /** Encoding of messages and frames: golden bytes, round trips, and refusal of malformed input. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -7,6 +8,7 @@ import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import { HostMessageType, MessageType, type WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
 import { numbered, sampleBlock, sampleHeader, sampleMessages, samplePulses } from "../testkit/transport/suite-kit.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";
@@ -194,7 +196,7 @@ test("random and mutated bytes give MalformedError or messages, never anything e
     return bytes;
   });
   fc.assert(
-    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), mutated), (bytes) => {
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), mutated, withRun(fc.constantFrom(...seeds))), (bytes) => {
       for (const read of readers) survives(() => read(bytes));
     }),
     { numRuns: 5000 },

@@ -2,9 +2,11 @@
  * CommandParser returns the same commands however the bytes are split into chunks. Invalid bytes end the session, and
  * the limits hold.
  */
+
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { CommandParser, type CommandSink, ProtocolViolation } from "./broker-parser.js";
 
 const LIMITS = { controlLineBytesMax: 64, payloadBytesMax: 200 };
@@ -113,17 +115,21 @@ it("arbitrary bytes: commands or ProtocolViolation, and bounded memory", () => {
     .map(([verb, rest]) => Buffer.from(`${verb} ${rest}\r\n`));
   const most = LIMITS.controlLineBytesMax + LIMITS.payloadBytesMax + 2;
   fc.assert(
-    fc.property(fc.oneof(spoiled, noise, verbs), fc.array(fc.nat(), { maxLength: 8 }), (bytes, cuts) => {
-      const { parser } = recorder();
-      try {
-        for (const chunk of chunks(bytes, cuts)) {
-          parser.push(chunk);
-          assert.ok(parser.heldBytes <= most);
+    fc.property(
+      fc.oneof(spoiled, noise, verbs, withRun(spoiled)),
+      fc.array(fc.nat(), { maxLength: 8 }),
+      (bytes, cuts) => {
+        const { parser } = recorder();
+        try {
+          for (const chunk of chunks(bytes, cuts)) {
+            parser.push(chunk);
+            assert.ok(parser.heldBytes <= most);
+          }
+        } catch (error) {
+          assert.ok(error instanceof ProtocolViolation, String(error));
         }
-      } catch (error) {
-        assert.ok(error instanceof ProtocolViolation, String(error));
-      }
-    }),
+      },
+    ),
     { numRuns: 5000 },
   );
 });

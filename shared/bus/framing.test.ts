@@ -1,10 +1,12 @@
 /**
  * Splitting and reassembling of payloads above the limit of the bus: round trips, losses, memory limits, invalid input.
  */
+
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import * as zlib from "node:zlib";
 import fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { MalformedError } from "../codec/bytes.js";
 import { isOpError } from "../errors.js";
 import { FRAMING_LIMITS, type FramingLimits, MessageIds, Reassembler, splitPayload } from "./framing.js";
@@ -122,6 +124,7 @@ it("arbitrary bytes: a payload, nothing, or MalformedError, with bounded memory"
   const frame = fc.oneof(
     fc.uint8Array({ maxLength: 120 }),
     fc.uint8Array({ maxLength: 120 }).map((rest) => Uint8Array.of(2, ...rest)),
+    withRun(fc.constantFrom(...good)),
     fc.tuple(fc.constantFrom(...good), fc.nat(99), fc.nat(255)).map(([part, at, value]) => {
       const changed = part.slice();
       changed[at % changed.length] = value;

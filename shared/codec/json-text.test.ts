@@ -21,7 +21,8 @@ test("valid JSON is read as JSON.parse reads it, also after escaping", () => {
 
 test("damaged JSON is read as JSON.parse reads it, or refused with its place", () => {
   const piece = fc.constantFrom(...'{}[]",:\\u019eE.+- \n\0\ufeff', "", "true", "null", '"a":1,');
-  const property = fc.property(json, fc.nat(), fc.nat(2), piece, (valid, place, removed, added) => {
+  const run = piece.map((text) => text.repeat(400));
+  const property = fc.property(json, fc.nat(), fc.nat(2), fc.oneof(piece, run), (valid, place, removed, added) => {
     const at = place % valid.length;
     const text = `${valid.slice(0, at)}${added}${valid.slice(at + removed)}`;
     let value: unknown;

@@ -1,7 +1,9 @@
 /** The packed form of calls and answers, on seeded random input. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { runInserter } from "../../test/kit/byte-runs.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import {
@@ -38,12 +40,13 @@ function packed(list: readonly ObjectCall[]): Uint8Array {
 }
 
 /** Cuts the bytes at one place, and puts others there. */
-const damage = fc.tuple(fc.nat(), fc.nat(3), fc.uint8Array({ maxLength: 9 })).map(([place, removed, added]) => {
+const splice = fc.tuple(fc.nat(), fc.nat(3), fc.uint8Array({ maxLength: 9 })).map(([place, removed, added]) => {
   return (valid: Uint8Array): Buffer => {
     const at = place % (valid.length + 1);
     return Buffer.concat([valid.subarray(0, at), added, valid.subarray(at + removed)]);
   };
 });
+const damage = fc.oneof(splice, runInserter);
 
 test("the bytes of calls and answers stay as they are, because other versions read them", () => {
   const call = { shardId: 3, type: "t", key: "k", name: "n", args: Uint8Array.of(12, 0) };
@@ -91,8 +94,14 @@ test("answers arrive as they were packed, and damaged ones throw nothing but Mal
     const got: unknown[] = [];
     unpackAnswers(w.finish(), (...answer) => got.push(answer));
     assert.deepEqual(got, list);
+    const input = damaged(w.finish());
+    let count = 0;
     try {
-      unpackAnswers(damaged(w.finish()), () => {});
+      // Each answer has at least four bytes. More answers mean that the position has stopped advancing.
+      unpackAnswers(input, (position, index) => {
+        count += 1;
+        assert.ok(Number.isInteger(position) && Number.isInteger(index) && 4 * count <= input.length);
+      });
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
     }

@@ -1,7 +1,9 @@
 /** Values as JSON, and the queries of watches, with seeded random input. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { valueFromJson, valueToJson } from "./json.js";
 import { DEPTH_MAX } from "./value.js";
 import { decodeWatchQuery } from "./watch-codec.js";
@@ -78,7 +80,8 @@ test("the deepest state comes back from a line of an export", () => {
 });
 
 test("random bytes are a watched query, or a wrong argument", () => {
-  const property = fc.property(fc.uint8Array({ max: 3, maxLength: 20 }), (bytes) => {
+  const noise = fc.uint8Array({ max: 3, maxLength: 20 });
+  const property = fc.property(fc.oneof(noise, withRun(noise)), (bytes) => {
     try {
       return decodeWatchQuery(bytes).args.length < bytes.length;
     } catch (error) {

@@ -496,7 +496,8 @@ export class ValueReader {
       byte = this.u8();
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
-      if (value > Number.MAX_SAFE_INTEGER) throw new MalformedError("an integer above 2^53 - 1 in a value");
+      // After many empty bytes the scale is Infinity and the value NaN, which as a length would pass every later check.
+      if (!Number.isSafeInteger(value)) throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
     } while (byte >= 0x80);
     return value;
   }

@@ -1,7 +1,9 @@
 /** Blocks: golden bytes, round trips, clipping, and refusal of invalid input. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { MalformedError } from "../codec/bytes.js";
 import { crc32 } from "../codec/crc32.js";
 import {
@@ -184,7 +186,7 @@ test("metadata next to data, with a command or a session, or proposed, is refuse
 
 test("random bytes cause at most a MalformedError", () => {
   void fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(fc.constant(block(["a", "b"]).bytes))), (bytes) => {
       for (const open of [() => openBlock(bytes, 1), () => openBody(bytes)]) {
         try {
           open();

@@ -1,8 +1,10 @@
 /** Control messages: decoding returns what was encoded, and refuses everything else as malformed. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { drumline } from "#gen/drumline.js";
+import { withRun } from "../../test/kit/byte-runs.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
 import type { Membership } from "../types/membership.js";
@@ -363,7 +365,9 @@ test("a damaged or truncated report causes only MalformedError", () => {
       bytes[place] = (bytes[place] ?? 0) ^ bits;
       return bytes.subarray(0, keep % 2 === 0 ? bytes.length : keep % bytes.length);
     });
-  fc.assert(fc.property(damaged, refusedOrDecoded), { numRuns: 1000 });
+  fc.assert(fc.property(fc.oneof(damaged, withRun(nodeHostInfo.map(encodeNodeHostInfo))), refusedOrDecoded), {
+    numRuns: 1000,
+  });
 });
 
 test("integers above 2^53 - 1 are refused, not rounded", () => {

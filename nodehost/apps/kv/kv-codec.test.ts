@@ -1,8 +1,10 @@
 /** Encoding of kv commands, queries and answers: golden bytes, round trips, and no exception for any input. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { MalformedError } from "../../../shared/codec/bytes.js";
+import { withRun } from "../../../test/kit/byte-runs.js";
 import {
   decodeKvAnswer,
   decodeKvCommand,
@@ -59,12 +61,19 @@ test("commands, queries and answers survive encoding and decoding", () => {
 });
 
 test("decoders never throw on arbitrary bytes, and valid ones encode to the same bytes", () => {
+  const noise = fc.uint8Array({ maxLength: 30 });
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 30 }), (b) => {
-      decodeKvQuery(b);
-      const c = decodeKvCommand(b);
-      if (c !== undefined) assert.deepEqual(encodeKvCommand(c), b);
-    }),
+    fc.property(
+      fc.oneof(
+        noise,
+        withRun(noise).map((run) => new Uint8Array(run)),
+      ),
+      (b) => {
+        decodeKvQuery(b);
+        const c = decodeKvCommand(b);
+        if (c !== undefined) assert.deepEqual(encodeKvCommand(c), b);
+      },
+    ),
     { numRuns: 2000 },
   );
   const whole = encodeKvCommand({

@@ -1,8 +1,11 @@
 /** The rules by which replicas accept outcomes, and the snapshots of object shards. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import fc from "fast-check";
 import type { CallId } from "../../../shared/objects/port.js";
 import { encodeValue, type Tree, ValueWriter } from "../../../shared/objects/value.js";
+import { runInserter } from "../../../test/kit/byte-runs.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../app.js";
@@ -173,6 +176,10 @@ test("damaged entries never stop a replica, and leave a state that snapshots hol
         : Uint8Array.from(cmd, (byte) => (random.int(40) === 0 ? random.int(256) : byte)),
     );
     assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `round ${round}`);
+  }
+  for (const [round, insert] of fc.sample(runInserter, { seed: 1, numRuns: 100 }).entries()) {
+    const damaged = good.commands.map((cmd) => (cmd[1] === EntryKind.Level || random.int(3) > 0 ? cmd : insert(cmd)));
+    assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `run ${round}`);
   }
 });
 

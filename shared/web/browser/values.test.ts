@@ -1,9 +1,12 @@
 /** Compares the codec of pages with that of hosts. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import fc from "fast-check";
-import { decodeValue, EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import { withRun } from "../../../test/kit/byte-runs.js";
+import { MalformedError } from "../../codec/bytes.js";
+import { decodeValue, EXACT, encodeValue, encodeWith, ValueReader } from "../../objects/value.js";
 import { decode, encode } from "./values.js";
 
 const anything = fc.anything({
@@ -51,4 +54,24 @@ test("values of another frame pass, and cycles, classes and deep values do not",
   for (const wrong of [cycle, nested(101), new (class Own {})(), Object.create(Object.create(null))]) {
     assert.throws(() => encode(wrong), { code: "DL_ERR_INVALID_ARGUMENT" });
   }
+});
+
+test("a page refuses the integers that a host refuses, and reads the others alike, also with a long run of one byte", () => {
+  const valueOrRefusal = (read: () => unknown): unknown => {
+    try {
+      return read();
+    } catch (error) {
+      if (error instanceof MalformedError || Object(error).code === "DL_ERR_MALFORMED") return "refused";
+      throw error;
+    }
+  };
+  // An integer, and the lengths of a text and of bytes.
+  const property = fc.property(fc.constantFrom(5, 7, 9), withRun(fc.uint8Array()), (tag, rest) => {
+    const bytes = Uint8Array.of(tag, ...rest);
+    assert.deepEqual(
+      valueOrRefusal(() => decode(bytes)),
+      valueOrRefusal(() => new ValueReader(bytes).value()),
+    );
+  });
+  fc.assert(property, { seed: 1, numRuns: 1_000 });
 });

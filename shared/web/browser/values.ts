@@ -233,6 +233,7 @@ class Reader {
     for (let value = 0, scale = 1; ; scale *= 0x80) {
       const byte = this.#byte();
       value += (byte & 0x7f) * scale;
+      if (!Number.isSafeInteger(value)) throw new OpError("DL_ERR_MALFORMED", "an integer in a value is too long");
       if (byte < 0x80) return value;
     }
   }

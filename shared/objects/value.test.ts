@@ -1,0 +1,43 @@
+/** The reader of values on damaged input. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { withRun } from "../../test/kit/byte-runs.js";
+import { MalformedError } from "../codec/bytes.js";
+import { decodeValue, encodeValue, ValueReader } from "./value.js";
+
+const READS = ["u8", "varint", "count", "blob", "latin1", "text", "key", "value", "skipBlob", "skipValue"] as const;
+const VALUES = [
+  7,
+  -300,
+  "text",
+  "\ud800",
+  5n,
+  new Date(1),
+  new Uint8Array(3),
+  [[1], new Set([2])],
+  { a: new Map([[1, 2]]) },
+];
+
+test("an integer is refused if its empty bytes overflow the scale, and is read with fewer", () => {
+  const one = (emptyBytes: number) => Uint8Array.of(5, 0x81, ...new Array(emptyBytes).fill(0x80), 0);
+  assert.equal(decodeValue(one(145)), 1);
+  assert.throws(() => decodeValue(one(146)), MalformedError);
+});
+
+test("whatever is read from a long run of one byte, the position advances, and stays an integer within the input", () => {
+  const inputs = withRun(fc.constantFrom(...VALUES.map((value) => encodeValue(value, ""))));
+  const property = fc.property(inputs, fc.array(fc.constantFrom(...READS), { minLength: 1 }), (bytes, reads) => {
+    const r = new ValueReader(bytes);
+    try {
+      for (const read of reads) {
+        const before = r.offset;
+        assert.ok(!Number.isNaN(r[read]()), `${read} returned NaN`);
+        assert.ok(Number.isInteger(r.offset) && r.offset > before && r.offset <= bytes.length, `${read}: ${r.offset}`);
+      }
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+    }
+  });
+  fc.assert(property, { seed: 1, numRuns: 3_000 });
+});

@@ -1,0 +1,21 @@
+/**
+ * Long runs of one byte, for the fuzzers of parsers. Random bytes never contain one, and it takes one to overflow an
+ * integer of variable length or to nest a value deeply.
+ */
+import fc from "fast-check";
+
+/** 0x80 continues an integer without adding to it. After 146 of these, its scale is Infinity. */
+const byte = fc.oneof(fc.constant(0x80), fc.constantFrom(0x00, 0x01, 0x7f, 0x81, 0xff), fc.nat(255));
+
+/** A function that puts a run into a copy of some bytes, at one place, and perhaps instead of a few of them. */
+export const runInserter = fc
+  .record({ byte, length: fc.integer({ min: 150, max: 1_200 }), place: fc.nat(), removed: fc.nat(2) })
+  .map(({ byte, length, place, removed }) => (valid: Uint8Array): Buffer => {
+    const at = place % (valid.length + 1);
+    return Buffer.concat([valid.subarray(0, at), Buffer.alloc(length, byte), valid.subarray(at + removed)]);
+  });
+
+/** These inputs, each with a run in it. */
+export function withRun(inputs: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Buffer> {
+  return fc.tuple(inputs, runInserter).map(([input, insert]) => insert(input));
+}
