@@ -1,8 +1,10 @@
 /** Tests the limits of a connection and the reading of its messages, with the test's own time and no hosts. */
+
 import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
+import { withRun } from "../../../test/kit/byte-runs.js";
 import { RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { MalformedError } from "../../codec/bytes.js";
@@ -251,9 +253,10 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
       const bytes = [...encodeValue(request, "")];
       return new Uint8Array(bytes.toSpliced(at % bytes.length, cut, ...put));
     });
+  const run = withRun(fc.constantFrom(...valid).map((request) => encodeValue(request, "")));
   const { types } = settingsOf({ path: "/", types: [Room], authenticate: userOf });
   const seen = new Set<string>();
-  const property = fc.property(fc.oneof(changed, damaged, fc.uint8Array()), (bytes) => {
+  const property = fc.property(fc.oneof(changed, damaged, run, fc.uint8Array()), (bytes) => {
     try {
       const request = readRequest(bytes);
       if (request.kind !== "call" && request.kind !== "watch" && request.kind !== "follow") return;
