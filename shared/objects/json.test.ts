@@ -50,7 +50,7 @@ test("wrong JSON is refused with its reason", () => {
   ]) {
     assert.throws(() => valueFromJson(text, "the body"), {
       code: "DL_ERR_INVALID_ARGUMENT",
-      message: /the body is not valid/,
+      message: text.startsWith("{") ? /the body: \$\w+ has a wrong value/ : /the body is not valid JSON/,
     });
   }
 });

@@ -27,12 +27,15 @@ const TAGS: ReadonlyMap<string, string> = new Map([
   ],
 ]);
 const HOLE = "hole";
-/** The day and time, then a fraction of whole milliseconds, then the zone, without which it would be the host's. */
-const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,3}0{0,6})?(?:Z|[+-]\d\d:\d\d)$/;
+/** The day, the time, a fraction of a second, and the hours and minutes of the zone, without which it would be the host's. */
+const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d)(?::?(\d\d))?)$/i;
 /** One extra level, because a line of an export wraps the state in a record. */
 const LEVELS_MAX = DEPTH_MAX + 1;
 /** One level of a Map takes three in JSON: the tag, the list and the pair. */
 const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
+
+/** The text is JSON, but a tag in it holds something else than it must. */
+class WrongValue extends Error {}
 
 /** Writes a state, argument or answer as one line of JSON. */
 export function valueToJson(value: unknown): string {
@@ -64,7 +67,7 @@ export function valueFromJson(text: string, what: string): unknown {
   try {
     return revive(parseJson(text, JSON_LEVELS_MAX), []);
   } catch (error) {
-    throw invalid(`${what} is not valid JSON: ${errorText(error)}`);
+    throw invalid(`${what}${error instanceof WrongValue ? "" : " is not valid JSON"}: ${errorText(error)}`);
   }
 }
 
@@ -97,7 +100,11 @@ function revive(json: unknown, path: unknown[]): unknown {
   const value = typeof content === "string" ? scalarOf(tag, content) : collectionOf(tag, content, inner);
   if (value !== undefined) return value;
   const place = path.length === 0 ? "" : ` at ${path.map((key) => `[${JSON.stringify(key)}]`).join("")}`;
-  throw new Error(`${tag}${place} has a wrong value, expected ${TAGS.get(tag ?? "")}`);
+  const isTooExact = tag === "$object" && typeof content === "string" && hasPartOfMillisecond(content);
+  const expected = isTooExact
+    ? "whole milliseconds, as in a Date: round the time to three decimals"
+    : TAGS.get(tag ?? "");
+  throw new WrongValue(`${tag}${place} has a wrong value, expected ${expected}`);
 }
 
 function isHole(json: unknown): boolean {
@@ -117,11 +124,18 @@ function isoOf(date: Date): string {
 
 /** `Date` reads February 30 as a day in March, so the day and time must come back from it. */
 function dateOf(text: string): Date | undefined {
-  const [, local] = TIME.exec(text) ?? [];
-  if (local === undefined) return undefined;
-  const [date, withoutZone] = [new Date(text), new Date(`${local}Z`)];
+  const [, day, time, fraction = "", hours = "+00", minutes = "00"] = TIME.exec(text) ?? [];
+  if (day === undefined || hasPartOfMillisecond(text)) return undefined;
+  // The language defines only this one form.
+  const local = `${day}T${time}.${fraction.padEnd(3, "0").slice(0, 3)}`;
+  const [date, withoutZone] = [new Date(`${local}${hours}:${minutes}`), new Date(`${local}Z`)];
   if (Number.isNaN(millisecondsOf(date) + millisecondsOf(withoutZone))) return undefined;
   return isoOf(withoutZone).startsWith(local) ? date : undefined;
+}
+
+function hasPartOfMillisecond(time: string): boolean {
+  const [, , , fraction = ""] = TIME.exec(time) ?? [];
+  return /[1-9]/.test(fraction.slice(3));
 }
 
 /** Undefined if the content does not fit the tag, or if one item would replace another. */

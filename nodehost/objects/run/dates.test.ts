@@ -160,12 +160,21 @@ test("the Dates of states, rows and timers survive an export as JSON, and a snap
 test("JSON takes a time with a zone, and none that it would have to guess or alter", () => {
   const read = (text: string) => valueFromJson(JSON.stringify({ $object: text }), "the body");
   for (const timeMs of TIMES) assert.deepEqual(valueFromJson(valueToJson(new Date(timeMs)), ""), new Date(timeMs));
-  assert.deepEqual(read("2030-01-31T13:30:00.123000+01:30"), AT);
+  const zones = ["T13:30:00.123000+01:30", "T13:00:00.123+0100", " 13:00:00.123+01", " 10:30:00.123-0130"];
+  for (const rest of [...zones, " 12:00:00.123000000000Z", "t12:00:00.123z"])
+    assert.deepEqual(read(`2030-01-31${rest}`), AT, rest);
+  assert.deepEqual(read("1970-01-01 00:00:00.5+00"), new Date(500));
+  assert.throws(
+    () => read("2030-01-31T12:00:00.123456Z"),
+    /the body: \$object has a wrong value, expected whole milliseconds/,
+  );
   assert.deepEqual(read("1970-01-01T00:00:01Z"), new Date(1_000));
   const wrong = ["", "1", "2030-01-31", "2030-01-31T12:00:00", "2030-02-30T12:00:00Z", "2030-01-31T24:00:00Z"];
   for (const text of [
     ...wrong,
-    "2030-01-31T12:00:00.1234Z",
+    "2030-01-31 12:00:00",
+    "2030-02-30 12:00:00+01",
+    "2030-01-31T12:00:00+010",
     "+275760-09-13T00:00:00.001Z",
     "2030-01-31T12:00:00+25:00",
   ])
