@@ -16,9 +16,6 @@ import { type SingleAddresses, startSingle } from "./single.js";
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
-/** With the rest of `close`, this ends well before Docker kills a container, 10 s after SIGTERM. */
-const EFFECTS_FINISH_MS = 5_000;
-
 /** The client of a deployment that runs in this process. Made by `open`. */
 export interface OpenDeployment extends ObjectClient {
   /** Where other clients reach the deployment. */
@@ -70,7 +67,7 @@ async function openDeployment(
     logger = createFallbackLogger(createRealEnv().now),
     commandLimitMs,
     timeoutMs,
-    effectsFinishMs = EFFECTS_FINISH_MS,
+    effectsFinishMs,
   } = options;
   // `reuse` replaces these. The handlers are code of the application, as the definitions are.
   const definitions = definitionsOf(options);

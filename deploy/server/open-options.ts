@@ -78,7 +78,7 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly showErrors?: boolean | undefined;
   /**
    * Time in milliseconds for which `close` lets running effects finish. Then their signals abort, and they run again
-   * after the next `open`. Default 5,000.
+   * after the next `open`. Default 10,000.
    */
   readonly effectsFinishMs?: number | undefined;
   /** Time limit of each call, in milliseconds. Default 10,000. */
