@@ -1,6 +1,7 @@
 /**
  * Writes test/api/api.txt: every symbol that the package exports, with its members and their types, as declared
- * in the compiled .d.ts files. Every change of the public interface shows up as a change of that file.
+ * in the compiled .d.ts files, and the defaults of all options. Every change of the public interface shows up as a change
+ * of that file.
  *
  *   node deploy/build/gen-api.mjs                 writes test/api/api.txt from dist
  *   node deploy/build/gen-api.mjs --print <dist>  prints the text for that directory (used by a test)
@@ -13,6 +14,7 @@ import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import ts from "typescript";
+import { defaultLines } from "./option-defaults.mjs";
 
 const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const ENTRIES = [
@@ -31,6 +33,8 @@ const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefi
 const HEAD = `The public interface of the package: generated from the compiled declarations by "node deploy/build/gen-api.mjs"
 (after "npm run build"); a test compares. Names are as exported; types of other files are named without their path.
 `;
+/** Too much else in the code has these names, so only the documented defaults of such options are listed. */
+const COMMON_NAMES = new Set(["kind", "name"]);
 
 /** True for members of the public interface: not private, not @internal, no computed name. */
 function isPublic(symbol) {
@@ -211,6 +215,32 @@ class Report {
     return HEAD + parts.join("");
   }
 
+  /** The defaults that comments state, and the values that the code has for these options and for `LIMITS`. */
+  renderDefaults() {
+    const symbols = new Map([...this.unexported(), ...ENTRIES.flatMap(([, path]) => this.exportsOf(path))]);
+    const limits = this.checker.getPropertiesOfType(this.checker.getTypeOfSymbol(symbols.get("LIMITS")));
+    const names = new Set(limits.map(({ name }) => name));
+    const stated = new Set();
+    for (const symbol of symbols.values()) {
+      if ((symbol.flags & ts.SymbolFlags.Interface) === 0) continue;
+      for (const member of this.membersOf(symbol)) {
+        const comment = ts.displayPartsToString(member.getDocumentationComment(this.checker)).replaceAll(/\s+/g, " ");
+        const sentences = comment.split(/\.(?: |$)/).filter((sentence) => /\bdefault\b/i.test(sentence));
+        if (sentences.length === 0 || (member.flags & ts.SymbolFlags.Method) !== 0) continue;
+        if (!COMMON_NAMES.has(member.name)) names.add(member.name);
+        // An inherited option is listed once, for the interface that declares it.
+        stated.add(
+          `${member.declarations[0].parent.name?.text ?? symbol.name}.${member.name}: ${sentences.join("; ")}`,
+        );
+      }
+    }
+    const section = (title, lines) => `\n== ${title}\n\n${lines.join("\n")}\n`;
+    return (
+      section("defaults, as documented: those of a release must not change", [...stated].sort()) +
+      section("defaults and limits, as found in the code", defaultLines(root, names))
+    );
+  }
+
   /** Exported symbols, and methods of exported classes and interfaces, that have no comment. */
   undocumented() {
     const isSilent = (symbol) => symbol.getDocumentationComment(this.checker).length === 0;
@@ -234,6 +264,6 @@ if (flag === "--undocumented")
       .map((line) => `${line}\n`)
       .join(""),
   );
-else if (flag === "--print") process.stdout.write(report.render());
+else if (flag === "--print") process.stdout.write(report.render() + report.renderDefaults());
 else if (flag === "--whole") process.stdout.write(report.renderWhole());
-else writeFileSync(join(root, "test/api/api.txt"), report.render());
+else writeFileSync(join(root, "test/api/api.txt"), report.render() + report.renderDefaults());

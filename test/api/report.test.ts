@@ -1,5 +1,6 @@
 /**
- * Checks that api.txt matches the compiled declarations, so that every change of the public interface is visible.
+ * Checks that api.txt matches the compiled declarations and the defaults in the code, so that every change of the public
+ * interface is visible.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
