@@ -88,7 +88,7 @@ export interface AttachedObjects extends ObjectCalls {
   /** Begins no more effects, and resolves when those that run have ended. Undefined if none runs. */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
   /** Hands back the attempts of effects of a replica that is about to stop. Undefined if it has none. */
-  handBack?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
+  requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /** Lets a newer version of the objects take over where it waits only for this host. Undefined if none does. */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -823,8 +823,8 @@ export abstract class HostCalls {
   async #stop(shardId: ShardId, replicaId: ReplicaId | undefined, options: CallOptions | undefined): Promise<void> {
     const { env, leaders } = this.parts;
     await noLongerThan(env, options, `stop of shard ${shardId}`, async () => {
-      const handedBack = this.#objects?.handBack?.(shardId, replicaId, timeoutOf(options));
-      if (handedBack !== undefined) await handedBack;
+      const requeued = this.#objects?.requeueEffects?.(shardId, replicaId, timeoutOf(options));
+      if (requeued !== undefined) await requeued;
       await this.#engine.stopReplica(shardId, replicaId);
       leaders.forget(shardId);
     });

@@ -28,7 +28,7 @@ import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
-import { splitObjects } from "./admin/split-objects.js";
+import { splitObjects } from "./admin/split-orders.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./calls/rollout.js";
 import { diskPort } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
@@ -42,7 +42,7 @@ import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
-import { UnsentHandBacks } from "./run/unsent-hand-backs.js";
+import { UnsentRequeues } from "./run/unsent-requeues.js";
 import { Watchdog } from "./run/watchdog.js";
 import { ShardMachine } from "./state/machine.js";
 
@@ -137,7 +137,7 @@ class HostObjects implements ObjectCalls {
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
-    const unsent = new UnsentHandBacks(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
+    const unsent = new UnsentRequeues(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.splits = splitObjects(host, env.timers);
     this.#marker = marker;
@@ -215,17 +215,17 @@ class HostObjects implements ObjectCalls {
 
   finishEffects(timeoutMs: number): Promise<void> | undefined {
     const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
-    const handBack = async (): Promise<void> => {
-      await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+    const requeueEffects = async (): Promise<void> => {
+      await Promise.all([...this.#replicas.values()].map((replica) => replica.requeueEffects(timeoutMs)));
       await this.#application.effects.options.unsent?.save();
     };
-    return finished?.then(handBack);
+    return finished?.then(requeueEffects);
   }
 
-  handBack(shardId: ShardId, replicaId: number | undefined, timeoutMs: number): Promise<void> | undefined {
+  requeueEffects(shardId: ShardId, replicaId: number | undefined, timeoutMs: number): Promise<void> | undefined {
     const machine = this.#host.machineOf(shardId);
     if (!(machine instanceof ShardMachine) || machine.replicaId !== (replicaId ?? machine.replicaId)) return undefined;
-    return this.#replicas.get(machine)?.handBack(timeoutMs);
+    return this.#replicas.get(machine)?.requeueEffects(timeoutMs);
   }
 
   withdrawVersions(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined {

@@ -183,8 +183,8 @@ export class ObjectReplica {
   }
 
   /** See EffectRunner. */
-  handBack(timeoutMs: number): Promise<void> | undefined {
-    return this.#parts.effects.handBack(timeoutMs);
+  requeueEffects(timeoutMs: number): Promise<void> | undefined {
+    return this.#parts.effects.requeueEffects(timeoutMs);
   }
 
   /** Stops all background work, and ends open calls with this code. */

@@ -710,7 +710,7 @@ function holdOf({ id, forMs = 0 }: Plain): Hold {
 function parseDelivery(args: Uint8Array): Uint8Array {
   const entry = decodeValue(args);
   if (entry instanceof Uint8Array) return entry;
-  throw invalid("a delivery must be the bytes of an entry");
+  throw invalid("the argument of deliver and attempts must be a Uint8Array with an encoded log entry");
 }
 
 function parseInside(args: Uint8Array): InsideMessage {

@@ -5,7 +5,7 @@
  * - An attempt counts unless a planned stop has aborted it. None begins after `attempts` have counted.
  * - With `attempts: 1`, `run` never begins twice.
  * - An effect is given up only when `attempts` have counted. A host that dies or loses the quorum may use up an attempt
- *   that has not begun, or one that it tries to hand back, so this is demanded only while all stops are planned.
+ *   that has not begun, or one that it tries to requeue, so this is demanded only while all stops are planned.
  * - After `cancel` the effect ends as canceled, unless it had its result before.
  */
 import assert from "node:assert/strict";
@@ -62,8 +62,8 @@ function counts({ end }: Run): boolean {
   return end?.how !== "stopped";
 }
 
-/** A host that stops without a quorum cannot store a result, and hands that attempt back, too. */
-function mayBeHandedBack({ end }: Run, next: Run, { incidents }: History): boolean {
+/** A host that stops without a quorum cannot store a result, and requeues that attempt, too. */
+function mayBeRequeued({ end }: Run, next: Run, { incidents }: History): boolean {
   if (end?.how !== "returned") return false;
   const stops = incidents.filter(({ fault }) => ["downtime", "rollingRestart", "killedStop"].includes(fault));
   return stops.some(({ fromMs, toMs }) => end.atMs <= toMs && fromMs <= next.beganMs);
@@ -81,9 +81,7 @@ function checkAttempts(runs: readonly Run[], attempts: number, what: string, his
     assert.equal(run.id, last.id, `the attempts of an effect have different ids: ${what}`);
     assert.ok(run.attempt > last.attempt, `the number of the attempt does not rise: ${what}`);
     assert.notEqual(attempts, 1, `an effect with one attempt begins twice: ${what}`);
-    const used = runs
-      .slice(0, at)
-      .filter((one, i) => counts(one) && !mayBeHandedBack(one, runs[i + 1] ?? run, history));
+    const used = runs.slice(0, at).filter((one, i) => counts(one) && !mayBeRequeued(one, runs[i + 1] ?? run, history));
     assert.ok(used.length < attempts, `an effect has too many attempts: ${what}`);
     const isTakenAway = last.end?.how === "aborted" && isPlanned(history, last.beganMs, last.end.atMs);
     assert.ok(!isTakenAway, `an attempt on a healthy host is given up: ${what}`);

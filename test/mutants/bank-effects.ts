@@ -116,12 +116,12 @@ const BUGS: readonly Mutant[] = [
     file: "nodehost/objects/state/apply-tasks.ts",
     find: "uncounted: (task.uncounted ?? 0) + 1",
     replace: "uncounted: task.uncounted",
-    invariant: "an attempt that is handed back counts",
+    invariant: "an attempt that is requeued counts",
   },
   {
     id: "stop-hands-nothing-back",
     file: "nodehost/objects/host.ts",
-    find: "return finished?.then(handBack);",
+    find: "return finished?.then(requeueEffects);",
     replace: "return finished;",
     invariant: "a planned stop counts as a death",
   },
@@ -137,7 +137,7 @@ const BUGS: readonly Mutant[] = [
     file: "nodehost/objects/state/task.ts",
     find: "w.varint(task.uncounted)",
     replace: "w",
-    invariant: "attempts that were handed back count after a snapshot",
+    invariant: "attempts that were requeued count after a snapshot",
   },
   {
     id: "death-costs-no-attempt",
@@ -200,7 +200,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "expired-object-runs-command",
     file: "nodehost/objects/run/executor.ts",
-    find: 'expiry.holds("command", stored, now, work.call.origin)',
+    find: 'expiry.blocks("command", stored, now, work.call.origin)',
     replace: "false",
     invariant: "a command renews an object that is long past its expiry",
   },
@@ -214,7 +214,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "expired-object-answers-watch",
     file: "nodehost/objects/calls/reads.ts",
-    find: 'if (expiry.holdsNow("watch", object)) {',
+    find: 'if (expiry.blocksNow("watch", object)) {',
     replace: "if (false) {",
     invariant: "a watch sees an object that is long past its expiry",
   },

@@ -187,6 +187,16 @@ test("no silenced compiler, no EventEmitter", () => {
   );
 });
 
+test("only the gate, the state machine and the code of splits ask whether a shard is frozen or retired", () => {
+  const mayAsk = /\/(state\/|run\/gate\.ts|(admin|calls)\/split[\w-]*\.ts)/;
+  const question = /\.isFrozen\b|(?<!\.)\b(isRetired|shardStateOf)\(|\bSplitPhase\b/;
+  none(
+    product
+      .filter((path) => path.startsWith("nodehost/objects/") && !mayAsk.test(path))
+      .flatMap((path) => findLines(path, codeOnly(read(path)), question, "ask run/gate.ts")),
+  );
+});
+
 test("no path of one machine, and no document outside of the repository", () => {
   const words = [
     ["", "work", ""],

@@ -13,12 +13,18 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { Answers } from "../state/answers.js";
 import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
-import { valueOfRow, versionOfRow } from "../state/row-version.js";
+import type { Provenance } from "../state/provenance.js";
 import { PAUSE_ROW } from "../state/shard-state.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
-import type { Stamp } from "../state/stamp.js";
-import { baseVersionOf, bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
+import {
+  baseVersionOf,
+  bytesOfRow,
+  readObject,
+  type Stored,
+  valueOfRow,
+  versionOfRow,
+} from "../state/stored-object.js";
 import { objectOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
@@ -98,7 +104,7 @@ export interface StoredWork {
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
   /** Their versions and seeds. */
-  readonly alarmStamps?: ReadonlyMap<string, Stamp | undefined>;
+  readonly alarmProvenance?: ReadonlyMap<string, Provenance | undefined>;
   /** The collections that have rows, by the beginning of their rows' keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
@@ -137,7 +143,7 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     dueTimers,
     hasTimers,
     alarms: times,
-    alarmStamps: new Map(alarms.map((task) => [objectOf(task), task.stamp])),
+    alarmProvenance: new Map(alarms.map((task) => [objectOf(task), task.provenance])),
     collections,
   };
 }
@@ -166,7 +172,7 @@ export async function* spooledObjects(
     if (work.collections.size > 0) await readParts(payload(), { row });
     for await (const stored of objectsOf(payload())) {
       for (const object of stored) {
-        const alarm = alarmFields(work.alarms.get(objectOf(object)), work.alarmStamps?.get(objectOf(object)));
+        const alarm = alarmFields(work.alarms.get(objectOf(object)), work.alarmProvenance?.get(objectOf(object)));
         const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => encodedTimer(timer, object));
         for (const record of recordsOf(object, alarm, own, spool)) {
           yield [record];

@@ -93,7 +93,7 @@ export class ChildRows {
     }
   }
 
-  /** The rows that count objects. All of these have been seen, so a census under way is complete. */
+  /** The rows that count objects. All of these have been seen, so a recount under way is complete. */
   *totals(): Iterable<WriteRow> {
     for (const [type, { versions }] of this.#types) {
       for (const [version, count] of versions) {

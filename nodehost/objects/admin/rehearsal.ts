@@ -1,5 +1,5 @@
 /**
- * Rehearses a release: streams the snapshots of object shards through the trials of a module (trials.ts), without a host.
+ * Rehearses a release: streams the snapshots of object shards through data-checks.ts, without a host.
  *
  * Invariant: memory does not grow with the data. A snapshot has its rows and timers after all objects, and names their
  * owners only by number. So one pass remembers as many owners as fit into a budget, and a larger shard takes more passes.
@@ -15,20 +15,20 @@ import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import { readTask } from "../state/task-store.js";
 import { readTimer, TIMERS } from "../state/timer-rows.js";
 import { readParts } from "./backup.js";
+import { DataChecks, type RowOwner } from "./data-checks.js";
 import type { Finding } from "./findings.js";
-import { type RowOwner, Trials } from "./trials.js";
 
 /** Memory for the owners of one pass, and that of one owner besides its texts. */
 const OWNERS_BYTES = 64 * 1024 * 1024;
 const OWNER_BYTES = 200;
-/** Starting the guard against endless loops costs a thread, so trials share one for this long. */
+/** Starting the guard against endless loops costs a thread, so checks share one for this long. */
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
 export interface RehearsalReport {
   /** `work` counts alarms, timers, messages, replies, effects and their results. */
-  readonly checked: Readonly<Trials["checked"]>;
-  readonly migrated: Readonly<Trials["migrated"]>;
+  readonly checked: Readonly<DataChecks["checked"]>;
+  readonly migrated: Readonly<DataChecks["migrated"]>;
   readonly failures: number;
   readonly warnings: number;
   /** False if a function that hangs has ended the rehearsal. */
@@ -80,20 +80,20 @@ class Owners {
 }
 
 export class Rehearsal {
-  readonly #trials: Trials;
+  readonly #checks: DataChecks;
   readonly #options: RehearsalOptions;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
-  /** The trials of the piece that was read last. */
+  /** The checks of the piece that was read last. */
   #waiting: (() => void)[] = [];
   #hangs = false;
 
   constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: RehearsalOptions) {
-    this.#trials = new Trials(definitions);
+    this.#checks = new DataChecks(definitions);
     this.#options = options;
   }
 
   get report(): RehearsalReport {
-    const { checked, migrated, findings } = this.#trials;
+    const { checked, migrated, findings } = this.#checks;
     const { failures, warnings, unlisted } = findings;
     return { checked, migrated, failures, warnings, isComplete: !this.#hangs, findings: findings.list(), unlisted };
   }
@@ -112,20 +112,20 @@ export class Rehearsal {
   }
 
   async #pass(payload: AsyncIterable<Uint8Array>, owners: Owners, isFirst: boolean): Promise<void> {
-    const trials = this.#trials;
+    const checks = this.#checks;
     await readParts(this.#paced(payload), {
       object: (r) => {
         const stored = readObject(r, String);
         owners.offer(stored);
-        if (isFirst) this.#waiting.push(() => trials.object(stored));
+        if (isFirst) this.#waiting.push(() => checks.object(stored));
       },
       task: (r) => {
         const task = readTask(r);
-        if (isFirst) this.#waiting.push(() => trials.task(task));
+        if (isFirst) this.#waiting.push(() => checks.task(task));
       },
       sent: (r) => {
         const message = readSentFrame(r);
-        if (isFirst) this.#waiting.push(() => trials.task({ ...message, ...NOT_STORED }));
+        if (isFirst) this.#waiting.push(() => checks.task({ ...message, ...NOT_STORED }));
       },
       row: (r) => this.#row(readRow(r), owners),
     });
@@ -135,11 +135,11 @@ export class Rehearsal {
   #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
     const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;
     if (owner !== undefined) {
-      this.#waiting.push(() => this.#trials.row(owner, decodeRowKey(key.slice(NUMBER_CHARS)), value));
+      this.#waiting.push(() => this.#checks.row(owner, decodeRowKey(key.slice(NUMBER_CHARS)), value));
     } else if (prefix === TIMERS && owners.incarnations.has(decodeNumber(key, 0))) {
       const timer = readTimer(key, value);
       const kind = timer.label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
-      this.#waiting.push(() => this.#trials.task({ ...NOT_STORED, ...timer, kind }));
+      this.#waiting.push(() => this.#checks.task({ ...NOT_STORED, ...timer, kind }));
     }
   }
 
@@ -147,7 +147,7 @@ export class Rehearsal {
     for await (const chunk of payload) {
       yield chunk;
       this.#runWaiting();
-      this.#options.onProgress?.(this.#trials.checked);
+      this.#options.onProgress?.(this.#checks.checked);
     }
   }
 
@@ -166,7 +166,7 @@ export class Rehearsal {
     try {
       while (at < waiting.length) script.runInContext(context, { timeout: limitMs + SLICE_MS });
     } catch (error) {
-      const { current, findings } = this.#trials;
+      const { current, findings } = this.#checks;
       if (Object(error).code === "ERR_SCRIPT_EXECUTION_TIMEOUT" && current !== undefined) {
         this.#hangs = true;
         findings.add(current, { cause: "hangs", error: `it has not returned for ${limitMs} ms, which ends a host` });

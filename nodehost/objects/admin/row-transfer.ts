@@ -23,7 +23,6 @@ import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
-import { valueOfRow, versionOfRow, withVersion } from "../state/row-version.js";
 import {
   baseVersionOf,
   bytesOfRow,
@@ -31,6 +30,9 @@ import {
   collectionOf,
   latin1Of,
   type Stored,
+  valueOfRow,
+  versionOfRow,
+  withVersion,
 } from "../state/stored-object.js";
 
 const PAGE_ROWS = 4_096;

@@ -65,7 +65,7 @@ import { repairTasks } from "./task-repair.js";
 import {
   alarmFields,
   exportedTime,
-  importedAlarmStamp,
+  importedAlarmProvenance,
   importedTimers,
   setTimers,
   timerPage,
@@ -366,7 +366,7 @@ function pageOf(machine: ShardMachine, { type, after, exact, withStamps = false 
       throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
     }
     const more = {
-      ...alarmFields(alarm && exportedTime(alarm), withStamps ? alarm?.stamp : undefined),
+      ...alarmFields(alarm && exportedTime(alarm), withStamps ? alarm?.provenance : undefined),
       ...(collections.length > 0 && { collections }),
     };
     const record = {
@@ -437,7 +437,7 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     data,
     taskChanges,
     alarmMs,
-    alarmStamp: alarmMs === null ? undefined : importedAlarmStamp(imported, rest, alarmMs),
+    alarmProvenance: alarmMs === null ? undefined : importedAlarmProvenance(imported, rest, alarmMs),
     ...whole,
   };
 }

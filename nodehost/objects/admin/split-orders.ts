@@ -1,13 +1,18 @@
 /**
- * Carries out the orders of a split on any replica. Each runs after a read point, and proposes nothing if the shard has
- * obeyed already, so masters may poll.
+ * What the masters need of a replica for a split: its orders, and its reports. Each order runs after a read point, and
+ * proposes nothing if the shard has obeyed already, so masters may poll.
  */
+import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
+import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { CallOptions } from "../../api/call-options.js";
+import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
+import { ShardMachine } from "../state/machine.js";
 import { isPaused } from "../state/shard-state.js";
 import { freezeEntry, isRetired, isSealedBy, retireEntry, thawEntry } from "../state/split.js";
+import { childPayload } from "./split.js";
 
 interface Request {
   readonly replica: ReplicaPort;
@@ -44,4 +49,21 @@ export async function retire(order: RetireOrder, { replica, options }: Request):
 
 function refusal(what: string): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", what);
+}
+
+/** Lets the host report the splits of its object shards to the masters, and make their children. */
+export function splitObjects(
+  host: Pick<HostCalls, "machineOf">,
+  timers: Timers,
+): NonNullable<AttachedObjects["splits"]> {
+  const giveWay = (): Promise<void> => new Promise((resolve) => timers.soon(resolve));
+  return {
+    splitOf(shardId) {
+      const machine = host.machineOf(shardId);
+      if (!(machine instanceof ShardMachine)) return undefined;
+      const { splitId, phase, sealedIndex, children } = machine.split;
+      return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
+    },
+    childPayload: (payload, child) => childPayload(payload, { ...child, giveWay }),
+  };
 }

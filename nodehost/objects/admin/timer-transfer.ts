@@ -20,7 +20,7 @@ import { readTaskError } from "../run/failures.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
-import { type Stamp, seedOfOldTimer } from "../state/stamp.js";
+import { type Provenance, seedOfOldTimer } from "../state/provenance.js";
 import { baseVersionOf, type Stored } from "../state/stored-object.js";
 import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
@@ -44,18 +44,18 @@ export function exportedTime(task: Task): number {
 }
 
 /** With `owner` it has its version and seed. Clients of 0.3 would write these into files that they refuse. */
-export function encodedTimer({ label, dueMs, name, args, stamp }: Timer, owner?: Stored): EncodedTimer {
+export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: Stored): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
   if (owner === undefined || label === EXPIRY_LABEL) return timer;
-  return { ...timer, ...(stamp ?? { version: baseVersionOf(owner) }) };
+  return { ...timer, ...(provenance ?? { version: baseVersionOf(owner) }) };
 }
 
 /** The fields of a record that its alarm makes. */
 export type AlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
 
-export function alarmFields(wakeAt: number | undefined, stamp: Stamp | undefined): AlarmFields {
+export function alarmFields(wakeAt: number | undefined, provenance: Provenance | undefined): AlarmFields {
   if (wakeAt === undefined) return {};
-  return { wakeAt, ...(stamp && { wakeVersion: stamp.version, wakeSeed: stamp.seed }) };
+  return { wakeAt, ...(provenance && { wakeVersion: provenance.version, wakeSeed: provenance.seed }) };
 }
 
 interface TimerRange {
@@ -98,18 +98,18 @@ interface Imported {
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function importedAlarmStamp(
+export function importedAlarmProvenance(
   object: Imported,
   { wakeVersion, wakeSeed }: Plain,
   timeMs: number,
-): Stamp | undefined {
+): Provenance | undefined {
   const given = { version: wakeVersion, seed: wakeSeed };
-  return importedStamp(object, given, seedOfOldTimer(ALARM, timeMs), `the alarm of ${object.definition.name}`);
+  return importedProvenance(object, given, seedOfOldTimer(ALARM, timeMs), `the alarm of ${object.definition.name}`);
 }
 
-function importedStamp(object: Imported, given: Plain, oldSeed: string, what: string): Stamp | undefined {
+function importedProvenance(object: Imported, given: Plain, oldSeed: string, what: string): Provenance | undefined {
   const { version = object.version, seed = oldSeed } = checkStamp(given["version"], given["seed"], what);
-  return shardSupports(object.level, "stamps") ? { version, seed } : undefined;
+  return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
@@ -123,9 +123,14 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
     if (name === EXPIRY_LABEL)
       return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY, args: new Uint8Array(0) };
     const label = timerName(name);
-    const stamp = importedStamp(object, { version, seed }, seedOfOldTimer(label, dueMs), `a timer of ${type}`);
+    const provenance = importedProvenance(
+      object,
+      { version, seed },
+      seedOfOldTimer(label, dueMs),
+      `a timer of ${type}`,
+    );
     // The export of a keyspace that was rolled back has timers that wait for commands of the newer version.
-    const isNewer = (stamp?.version ?? 0) > definition.version;
+    const isNewer = (provenance?.version ?? 0) > definition.version;
     if (typeof command !== "string" || command === ALARM || !(isNewer || Object.hasOwn(commands, command))) {
       const names = Object.keys(commands).join(", ");
       throw invalid(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
@@ -134,7 +139,7 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
       throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
     checkLevel(args, `the arguments of a timer of ${type}`, level);
-    return { kind: TaskKind.Timer, label, dueMs, name: command, args, stamp };
+    return { kind: TaskKind.Timer, label, dueMs, name: command, args, provenance };
   });
 }
 

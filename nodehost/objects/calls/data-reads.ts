@@ -19,9 +19,8 @@ import { tooNew } from "../run/gate.js";
 import { hasMigrate } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
-import { valueOfRow, versionOfRow } from "../state/row-version.js";
 import type { ShardData } from "../state/shard-data.js";
-import { baseVersionOf, bytesOfRow, collectionOf } from "../state/stored-object.js";
+import { baseVersionOf, bytesOfRow, collectionOf, valueOfRow, versionOfRow } from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
 /** Objects that one read looks at while some may be left out. No page of `find` is larger. */

@@ -33,7 +33,7 @@ export class FollowRead {
   readonly #question: Question;
   readonly #isOfGateway: boolean;
   readonly #isAdmitted: boolean;
-  /** Stamp of the state on which the caller was last allowed. */
+  /** Tag of the state on which the caller was last allowed. */
   #allowedAt: string | undefined;
 
   /** Throws if the request is wrong, or is refused whatever the state is. */
@@ -55,38 +55,38 @@ export class FollowRead {
   }
 
   tail(machine: ShardMachine): Tail {
-    const stamp = this.#authorize(machine);
-    if (stamp !== undefined && this.#request.namesReaders !== true) {
+    const tag = this.#authorize(machine);
+    if (tag !== undefined && this.#request.namesReaders !== true) {
       const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
       throw invalid(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
     }
-    return { ...tailOf(machine, this.#request), ...(stamp !== undefined && { stamp }) };
+    return { ...tailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
   page(machine: ShardMachine): FollowedPage {
     const { readers } = this.#request;
     if (readers !== undefined) return this.#pageFor(readers, machine);
-    const stamp = this.#authorize(machine);
-    return { ...followedPage(machine, this.#request, this.#application), ...(stamp !== undefined && { stamp }) };
+    const tag = this.#authorize(machine);
+    return { ...followedPage(machine, this.#request, this.#application), ...(tag !== undefined && { stamp: tag }) };
   }
 
   #pageFor(readers: Readers, machine: ShardMachine): FollowedPage {
-    const { stamp, context } = this.#stateIn(machine);
+    const { tag, context } = this.#stateIn(machine);
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
-    const refused = [...readers].flatMap(([known, names]) => (known === stamp ? [] : names.filter(isRefused)));
+    const refused = [...readers].flatMap(([known, names]) => (known === tag ? [] : names.filter(isRefused)));
     if (refused.length < countOf(readers))
-      return { ...followedPage(machine, this.#request, this.#application), stamp, refused };
+      return { ...followedPage(machine, this.#request, this.#application), stamp: tag, refused };
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
   }
 
-  /** Throws unless the caller is allowed. Returns a stamp to a web server, if that may change with the state. */
+  /** Throws unless the caller is allowed. Returns a tag to a web server, if that may change with the state. */
   #authorize(machine: ShardMachine): string | undefined {
     if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;
-    const { stamp, context } = this.#stateIn(machine);
-    if (stamp !== this.#allowedAt) this.#rights.demand(this.#definition, this.#question, context);
-    this.#allowedAt = stamp;
-    return this.#isOfGateway ? stamp : undefined;
+    const { tag, context } = this.#stateIn(machine);
+    if (tag !== this.#allowedAt) this.#rights.demand(this.#definition, this.#question, context);
+    this.#allowedAt = tag;
+    return this.#isOfGateway ? tag : undefined;
   }
 
   #stateIn(machine: ShardMachine) {
@@ -96,7 +96,7 @@ export class FollowRead {
     const refusal = tooNew("follow", stored, definition);
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
     const context = readOnly(() => stateOf(stored, definition, machine.level));
-    return { stamp: this.#rights.stampOf(definition, stored), context };
+    return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }
 

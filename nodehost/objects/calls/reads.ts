@@ -108,7 +108,7 @@ export class Reads {
     const definition = GATE[work].tooNew === "skips" ? machine.definitions.get(type) : undefined;
     if (definition === undefined && !expiry.isNeeded) return undefined;
     return (key) =>
-      expiry.holdsNow(work, { type, key }) ||
+      expiry.blocksNow(work, { type, key }) ||
       (definition !== undefined && tooNew(work, machine.find(type, key), definition) !== undefined);
   }
 
@@ -213,7 +213,7 @@ export class Reads {
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
       // The end of its expiry is a change of the state, after which this runs again.
-      if (expiry.holdsNow("watch", object)) {
+      if (expiry.blocksNow("watch", object)) {
         expiry.hurry(object);
         return UNCHANGED;
       }

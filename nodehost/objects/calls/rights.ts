@@ -39,7 +39,7 @@ export class Rights {
   readonly #application: Application;
   /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
   readonly #readers = new Set<ObjectDefinition>();
-  readonly #stamps = new WeakMap<object, { readonly definition: ObjectDefinition; readonly stamp: string }>();
+  readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
   /** Stands for the state while there is none. */
   readonly #probe: AuthorizeContext<Tree>;
   #probes = 0;
@@ -83,17 +83,17 @@ export class Rights {
   }
 
   /**
-   * Names the state of an object and the code that judges it, so that a yes can be kept until one of them changes. A
-   * command that changes only rows keeps the stamp. It is random, so it tells nothing about the state, and no other
-   * replica or process has the same.
+   * A tag names the state of an object and the code that judges it, so that a yes can be kept until one of them
+   * changes. A command that changes only rows keeps the tag. It is random, so it tells nothing about the state, and no
+   * other replica or process has the same.
    */
-  stampOf(definition: ObjectDefinition, stored: Stored | undefined): string {
+  tagOf(definition: ObjectDefinition, stored: Stored | undefined): string {
     const state = stored?.state ?? definition;
-    const known = this.#stamps.get(state);
-    if (known?.definition === definition) return known.stamp;
-    const stamp = this.#application.random.uuid();
-    this.#stamps.set(state, { definition, stamp });
-    return stamp;
+    const known = this.#tags.get(state);
+    if (known?.definition === definition) return known.tag;
+    const tag = this.#application.random.uuid();
+    this.#tags.set(state, { definition, tag });
+    return tag;
   }
 
   #errorOf(verdict: Exclude<Verdict, true>, definition: ObjectDefinition, { caller, key, name }: Question): OpError {

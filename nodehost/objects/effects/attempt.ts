@@ -2,6 +2,7 @@
  * One attempt of an effect: calls the application's `run`, and ends when that settles, at the timeout, or when it is
  * aborted. It ends once: whatever `run` does after that is ignored.
  */
+
 import { setMaxListeners } from "node:events";
 import { invalid } from "../../../shared/codec/arguments.js";
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
@@ -11,13 +12,17 @@ import type { EffectContext, EffectDefinition } from "../../../shared/objects/de
 import { handleOf } from "../../../shared/objects/handle.js";
 import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { decodeValue } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
 import type { Scope } from "../run/effect-scope.js";
+import type { Failures } from "../run/failures.js";
 import { reasonOf } from "../run/failures.js";
 import { fromOf } from "../run/method.js";
+import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import type { FinalFailure } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { type Completion, unknownOutcome } from "../state/task.js";
+import { type Completion, CompletionKind, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
 import { encodeResult, refusalAnswer } from "./result.js";
@@ -131,7 +136,7 @@ export class Attempt implements Scope {
     const signal = (): AbortSignal => this.#signal();
     const { task } = this;
     const { machine } = this.#parts;
-    const stored = task.stamp === undefined ? machine.find(task.type, task.key) : undefined;
+    const stored = task.provenance === undefined ? machine.find(task.type, task.key) : undefined;
     return {
       id: task.label,
       key: task.key,
@@ -219,4 +224,35 @@ export class Attempt implements Scope {
     this.#timer?.cancel();
     this.#parts.onEnded(this, answer, completion);
   }
+}
+
+export interface FailedAttempt {
+  readonly task: EffectTask;
+  readonly attempt: number;
+  readonly answer: Answer;
+}
+
+/** Tells the application's tracker and the operators about attempts of effects that have not succeeded. */
+export function trackAttempt(failures: Failures, { task, attempt, answer }: FailedAttempt, isFinal: boolean): void {
+  const { type, key, name, label: id } = task;
+  failures.track(answer, { kind: "effect", type, key, name, id, attempt, ...(isFinal && { isFinal }) });
+}
+
+/**
+ * For an effect that has failed for good, and has no `failed`. Returns what its report must carry. Below feature level 4
+ * the log cannot hold that, so this host remembers the effect instead.
+ */
+export function giveUp(
+  replica: ReplicaPort,
+  failures: Failures,
+  { task, attempt, answer }: FailedAttempt,
+  { kind, code }: Completion,
+): FinalFailure | undefined {
+  const timeMs = shardTime(replica);
+  const isRefused = kind === CompletionKind.Refused;
+  const error = failures.textOfTask(isRefused ? { ...answer, code: `refused: ${code}` } : answer, timeMs);
+  const failure = { timeMs, reason: isRefused ? "refused" : code, error };
+  if (shardSupports(replica.machine.level, "givenUpEffects")) return failure;
+  failures.rememberGivenUp(replica.shardId, { ...task, attempts: attempt, ...failure });
+  return undefined;
 }

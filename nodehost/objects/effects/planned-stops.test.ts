@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { HeldJobs } from "../../../test/kit/held-jobs.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { readHandBacks } from "../run/unsent-hand-backs.js";
+import { readRequeues } from "../run/unsent-requeues.js";
 
 /** Less than a lease, and less than the first backoff. */
 const AT_ONCE_MS = 950;
@@ -37,7 +37,7 @@ test("with attempts: 1, an attempt that has begun fails at a stop, and does not 
   assert.deepEqual(jobs.numbers("a"), [1]);
 });
 
-test("an attempt that is handed back without a quorum is reported after the next start", async () => {
+test("an attempt that is requeued without a quorum is reported after the next start", async () => {
   const jobs = await HeldJobs.open({ attempts: 2 });
   await jobs.go("a");
   for (let stops = 1; stops <= 2; stops++) {
@@ -53,19 +53,19 @@ test("an attempt that is handed back without a quorum is reported after the next
 test("a damaged file of attempts is refused, or read as attempts", () => {
   const random = seededRandom(1);
   const good = Buffer.from(JSON.stringify([[1, 2, 3, 4, "id"]]));
-  assert.deepEqual(readHandBacks(good), [[1, 2, 3, 4, "id"]]);
+  assert.deepEqual(readRequeues(good), [[1, 2, 3, 4, "id"]]);
   for (let i = 0; i < 2_000; i++) {
     const bytes = Buffer.from(good);
     bytes[random.int(bytes.length)] = 32 + random.int(96);
     try {
-      for (const item of readHandBacks(bytes)) assert.match(JSON.stringify(item), /^\[([1-9]\d*,){4}".*"\]$/);
+      for (const item of readRequeues(bytes)) assert.match(JSON.stringify(item), /^\[([1-9]\d*,){4}".*"\]$/);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
     }
   }
 });
 
-test("a replica that is stopped hands its attempt back, and a stop of another replica id does nothing", async () => {
+test("a replica that is stopped requeues its attempt, and a stop of another replica id does nothing", async () => {
   const jobs = await HeldJobs.open({ attempts: 2 });
   await jobs.go("a");
   const { runner } = jobs.effectOf("a");
@@ -77,7 +77,7 @@ test("a replica that is stopped hands its attempt back, and a stop of another re
   assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [1, 0]);
 });
 
-test("the attempt of a replica that is removed from its shard is handed back by the next runner", async () => {
+test("the attempt of a replica that is removed from its shard is requeued by the next runner", async () => {
   const jobs = await HeldJobs.open({ attempts: 2 });
   await jobs.go("a");
   const { runner } = jobs.effectOf("a");
@@ -88,14 +88,14 @@ test("the attempt of a replica that is removed from its shard is handed back by 
   assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [1, 0]);
 });
 
-test("an attempt that is claimed and has not begun is handed back, even the only one; a snapshot keeps that", async () => {
+test("an attempt that is claimed and has not begun is requeued, even the only one; a snapshot keeps that", async () => {
   const jobs = HeldJobs.define({ attempts: 1 });
   const shards = new ObjectShards([jobs.definition]);
   shards.level = 4;
   await shards.call("a", "go");
   await shards.world.run(0.5);
   assert.equal(jobs.runs.length, 0);
-  await shards.world.until(shards.replica().handBack(1_000) ?? assert.fail("no attempt is claimed"));
+  await shards.world.until(shards.replica().requeueEffects(1_000) ?? assert.fail("no attempt is claimed"));
   await shards.world.run(10_000);
   assert.equal(jobs.runs.length, 0);
   await shards.restart();
@@ -107,6 +107,6 @@ test("below feature level 4 a stop is reported as a failure, which version 0.3 r
   const shards = new ObjectShards([HeldJobs.define({}).definition]);
   await shards.call("a", "go");
   await shards.world.run(100);
-  await shards.world.until(shards.replica().handBack(1_000) ?? assert.fail("no attempt runs"));
+  await shards.world.until(shards.replica().requeueEffects(1_000) ?? assert.fail("no attempt runs"));
   assert.match((await shards.operate(1, "status", undefined)).failing[0]?.error ?? "", /was stopped during/);
 });

@@ -10,7 +10,7 @@ import { defineObject, GiveUp, RetryAfter } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { EffectHost } from "../run/effect-host.js";
-import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
+import { backoffOf, namedRetryAt, pauseMs } from "../run/retry-delays.js";
 
 const never = (): Promise<never> => new Promise(() => {});
 const down = (): Promise<never> => Promise.reject(new Error("down"));

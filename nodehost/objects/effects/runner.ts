@@ -4,10 +4,10 @@
  *
  * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
  * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for a lease
- * (effect-lease.ts), and a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock:
+ * (effect-host.ts), and a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock:
  * an effect may run twice at once, and apply-tasks.ts takes only one result.
  *
- * A replica that is stopped on purpose hands its attempts back. One that was removed from the shard cannot write to its
+ * A replica that is stopped on purpose requeues its attempts. One that was removed from the shard cannot write to its
  * log any more, so the runner does that for it.
  *
  * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
@@ -20,22 +20,21 @@ import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
-import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-lease.js";
+import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-host.js";
 import { readTaskError } from "../run/failures.js";
 import { newerReason, verdictOf } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
 import { commit, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { backoffOf, namedRetryAt, pauseMs } from "../run/retry-delays.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import type { HandBack, UnsentHandBacks } from "../run/unsent-hand-backs.js";
+import type { Requeue, UnsentRequeues } from "../run/unsent-requeues.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isInherited } from "../state/split.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
 import { AWAITS_VERSION_MS, type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import { sendToChildren } from "../tasks/inherited-attempts.js";
-import { Attempt, type AttemptParts } from "./attempt.js";
-import { giveUp, trackAttempt } from "./failed-attempts.js";
+import { Attempt, type AttemptParts, giveUp, trackAttempt } from "./attempt.js";
 import { EffectQueue, type Turns } from "./queue.js";
 import { StallWatch } from "./stalls.js";
 
@@ -50,7 +49,7 @@ const REPORTS_MAX = 4_096;
 const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
 /** How long a stop waits for its last reports. The shard may have lost its quorum. */
-const HAND_BACK_MS = 1_500;
+const REQUEUE_MS = 1_500;
 /** Interval at which reports are offered to a child that is frozen. */
 const CHILD_POLL_MS = 100;
 const LOST_CONTACT = "this host has lost contact with the shard";
@@ -97,9 +96,9 @@ export class EffectRunner {
   /** The `concurrency` of the effects that have one, by type and name. */
   readonly #concurrency = new Map<string, number>();
   #marked: TimerHandle | undefined;
-  /** Set by `handBack`, and resolves its promise. */
-  #onHandedBack: (() => void) | undefined;
-  #handingBack: Promise<void> | undefined;
+  /** Set by `requeueEffects`, and resolves its promise. */
+  #onRequeued: (() => void) | undefined;
+  #requeuing: Promise<void> | undefined;
   #isStopping = false;
   #hasSentEarlier = false;
 
@@ -178,45 +177,45 @@ export class EffectRunner {
    * Call it before a planned stop. Aborts the attempts that run, and begins no more. Resolves when the shard knows how
    * all of them have ended, or after `timeoutMs` at the latest. Undefined if there is nothing to wait for.
    */
-  handBack(timeoutMs: number): Promise<void> | undefined {
+  requeueEffects(timeoutMs: number): Promise<void> | undefined {
     this.#isStopping = true;
     for (const attempt of [...this.#holding]) this.#stop(attempt);
     if (this.#reports.length === 0) return undefined;
-    this.#handingBack ??= new Promise((resolve) => {
-      const timer = this.#replica.env.timers.after(Math.min(timeoutMs, HAND_BACK_MS), () => this.#onHandedBack?.());
-      this.#onHandedBack = () => {
-        this.#onHandedBack = undefined;
+    this.#requeuing ??= new Promise((resolve) => {
+      const timer = this.#replica.env.timers.after(Math.min(timeoutMs, REQUEUE_MS), () => this.#onRequeued?.());
+      this.#onRequeued = () => {
+        this.#onRequeued = undefined;
         timer.cancel();
         this.#keepUnsent();
         resolve();
       };
     });
-    return this.#handingBack;
+    return this.#requeuing;
   }
 
   close(): void {
     this.job.stop();
     this.stalls.stop();
-    this.#onHandedBack?.();
+    this.#onRequeued?.();
     this.#resign();
     for (const attempt of this.#attempts.values()) this.#drop(attempt, STOPS);
   }
 
-  /** A result is too large to keep, so its attempt is handed back, too. A failure counts either way. */
+  /** A result is too large to keep, so its attempt is requeued, too. A failure counts either way. */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
-    const items = this.#reports.flatMap(({ id, attempt, completion, handedBackBy }): HandBack[] => {
+    const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): Requeue[] => {
       const task = this.#isForwarding ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
       const hasReturned = completion?.kind === CompletionKind.Returned;
-      const mayRepeat = handedBackBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
-      return mayRepeat ? [[shardId, handedBackBy ?? machine.replicaId, id, attempt, task.label]] : [];
+      const mayRepeat = requeuedBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
+      return mayRepeat ? [[shardId, requeuedBy ?? machine.replicaId, id, attempt, task.label]] : [];
     });
-    if (shardSupports(machine.level, "handBack")) this.#host.options.unsent?.add(items);
+    if (shardSupports(machine.level, "requeues")) this.#host.options.unsent?.add(items);
   }
 
   /** Reports what an earlier stop could not, before this replica takes these attempts for dead. */
-  async #sendEarlier(unsent: UnsentHandBacks): Promise<void> {
+  async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
     const { shardId, machine } = this.#replica;
     const items = await unsent.of(shardId);
     if (items.length > 0) {
@@ -224,11 +223,11 @@ export class EffectRunner {
       // A shard that was restored from a backup may have given the id of the task to another effect.
       const reports = items
         .filter(([, , id, , label]) => this.#isForwarding || this.#stored(id)?.label === label)
-        .map(([, handedBackBy, id, attempt]) => ({ id, attempt, handedBackBy }));
+        .map(([, requeuedBy, id, attempt]) => ({ id, attempt, requeuedBy }));
       const batch = { replicaId: machine.replicaId, claims: [], reports };
       if (this.#isForwarding) {
         if (!(await sendToChildren(this.#replica, batch)).isApplied) throw frozenError();
-      } else if (reports.length > 0 && shardSupports(machine.level, "handBack"))
+      } else if (reports.length > 0 && shardSupports(machine.level, "requeues"))
         await commit(this.#replica, effectsEntry(batch));
       unsent.forget(items);
     }
@@ -269,14 +268,14 @@ export class EffectRunner {
     if (beats) this.#renewedMs = startMs;
     if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
-    if (this.#reports.length === 0) this.#onHandedBack?.();
+    if (this.#reports.length === 0) this.#onRequeued?.();
     for (const attempt of this.#unclaimed.splice(0)) this.#begin(attempt);
     return 0;
   }
 
   #begin(attempt: Attempt): void {
     if (!this.#holding.has(attempt)) return;
-    if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "handBack")) this.#stop(attempt);
+    if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "requeues")) this.#stop(attempt);
     else attempt.begin();
   }
 
@@ -317,7 +316,7 @@ export class EffectRunner {
       if (attempt?.state === "ended") this.#drop(attempt, ENDED);
     }
     if (this.#reports.length > 0) return 0;
-    this.#onHandedBack?.();
+    this.#onRequeued?.();
     return BEAT_MS;
   }
 
@@ -355,7 +354,7 @@ export class EffectRunner {
     const removed = new Map<number, boolean>();
     for (const [id, heardMs] of this.#heardMs) {
       const task = this.#stored(id);
-      // The claim of an attempt that is being handed back may be applied before its report.
+      // The claim of an attempt that is being requeued may be applied before its report.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
       // The masters replace the replica of a dead host only long after its lease, so this one was moved on purpose.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
@@ -373,7 +372,7 @@ export class EffectRunner {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
     // A failure must not be reported without a claim: another replica may have got this attempt.
-    if (hasBegun || shardSupports(level, "handBack"))
+    if (hasBegun || shardSupports(level, "requeues"))
       this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
     else {
@@ -385,8 +384,8 @@ export class EffectRunner {
   /** With `attempts: 1` the application relies on `run` never beginning twice. */
   #stopped(task: EffectTask, { attempt, runner, hasBegun }: StoppedAttempt): void {
     const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
-    if (!isOnly && shardSupports(this.#replica.machine.level, "handBack"))
-      this.#reports.push({ id: task.id, attempt, handedBackBy: runner });
+    if (!isOnly && shardSupports(this.#replica.machine.level, "requeues"))
+      this.#reports.push({ id: task.id, attempt, requeuedBy: runner });
     else this.#failed(task, attempt, failure(`the host or the replica was stopped during ${methodOf(task)}`));
   }
 

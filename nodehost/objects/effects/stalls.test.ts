@@ -7,7 +7,7 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import { HeldJobs } from "../../../test/kit/held-jobs.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Application } from "../run/application.js";
-import { EffectLease } from "../run/effect-lease.js";
+import { EffectLease } from "../run/effect-host.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { type EffectTask, methodOf } from "../state/task-store.js";
 import { Attempt } from "./attempt.js";

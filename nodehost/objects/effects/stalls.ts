@@ -1,15 +1,15 @@
 /**
  * Notices that the event loop has stood still while attempts of one shard ran, names the effect that has blocked it, and
- * lets the lease grow (effect-lease.ts). An effect is known to block if the call of its `run` takes long, or if the
+ * lets the lease grow (effect-host.ts). An effect is known to block if the call of its `run` takes long, or if the
  * watchdog interrupts it. Without such a suspect the process may only have been paused, so the lease grows only when
  * that hits an attempt which is a repetition already.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type Application, failure } from "../run/application.js";
-import { LEASE_MS } from "../run/effect-lease.js";
-import { backoffOf } from "../run/pauses.js";
+import { LEASE_MS } from "../run/effect-host.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { backoffOf } from "../run/retry-delays.js";
 import type { Stall } from "../state/task-changes.js";
 import type { Attempt } from "./attempt.js";
 

@@ -48,14 +48,14 @@ export async function findJson(
   route: DataRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,
-  onSlip: OnSlip,
+  onWarning: OnSlip,
 ): Promise<string> {
   const options = optionsIn(call);
   countOf(Object(options).limit, "limit of find", LIMITS.objectListMax);
   const hits: string[] = [];
   let chars = 0;
   const target = { type: call.type, index: call.name, rounds: roundsWithin(timeoutMs) };
-  for await (const hit of findIn(finders(route, shardIds, successors), target, options, onSlip)) {
+  for await (const hit of findIn(finders(route, shardIds, successors), target, options, onWarning)) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {

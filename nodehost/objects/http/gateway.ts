@@ -226,8 +226,8 @@ class Gateway {
     if (watch === undefined) {
       const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
       const successors = slots.successorsWithin(this.#timeoutMs);
-      const json = await findJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (slip) =>
-        addWarning(response, slip),
+      const json = await findJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (warning) =>
+        addWarning(response, warning),
       );
       this.#send(exchange, { status: 200, json });
       return;

@@ -32,7 +32,7 @@ import {
   finalChanges,
   type Running,
   WRITTEN_BYTES_MAX,
-  warnOfUnstampedWork,
+  warnOfUnversionedWork,
   within,
 } from "./context.js";
 import { declarationOf } from "./declarations.js";
@@ -49,8 +49,7 @@ import {
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import { checkKeepsRowVersions, migratedRow, type OlderRow } from "./row-migration.js";
-import { RowSlips } from "./row-slips.js";
-import { Warnings } from "./warnings.js";
+import { RowWarnings, Warnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -99,7 +98,7 @@ export class Application {
   readonly warnings: Warnings;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
-  readonly #slips: RowSlips;
+  readonly #rowWarnings: RowWarnings;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
   /** Runs of each query; -1 once it was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
@@ -109,7 +108,7 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
-    this.#slips = new RowSlips(env.logger, options.checksLateRows === true);
+    this.#rowWarnings = new RowWarnings(env.logger, options.checksLateRows === true);
     this.random = env.random;
     this.warnings = new Warnings(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
@@ -187,7 +186,7 @@ export class Application {
       };
       const context = contextOf(
         running,
-        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#slips),
+        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
       );
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
@@ -203,7 +202,7 @@ export class Application {
       if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
         checkKeepsRowVersions(rows.stored, method.definition);
       }
-      if (!shardSupports(level, "stamps") && writesState(result)) warnOfUnstampedWork(running);
+      if (!shardSupports(level, "provenance") && writesState(result)) warnOfUnversionedWork(running);
       if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
         result.indexed = this.#indexedOf(method.definition, next, level);
@@ -354,7 +353,7 @@ export function answered(answer: Answer): RunResult {
     indexed: undefined,
     removed: false,
     alarmMs: undefined,
-    alarmStamp: undefined,
+    alarmProvenance: undefined,
     sent: undefined,
     sentBytes: 0,
     taskChanges: undefined,
@@ -377,7 +376,7 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
-function collectionsIn(running: Running, rows: RowDraft, slips: RowSlips): object {
+function collectionsIn(running: Running, rows: RowDraft, warnings: RowWarnings): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -386,7 +385,7 @@ function collectionsIn(running: Running, rows: RowDraft, slips: RowSlips): objec
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
   };
-  return collectionsOf(method.definition, { method, slips, rows, draft, check, level: subject.machine.level });
+  return collectionsOf(method.definition, { method, warnings, rows, draft, check, level: subject.machine.level });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */

@@ -22,14 +22,14 @@ import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import { hasMigrate, migratedRow } from "./row-migration.js";
-import type { RowSlips, UsedCollection } from "./row-slips.js";
+import type { RowWarnings, UsedCollection } from "./warnings.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
 /** One run of a command or query. */
 export interface CollectionOwner {
   readonly method: Method;
-  readonly slips: RowSlips;
+  readonly warnings: RowWarnings;
   readonly rows: RowDraft;
   readonly draft: Encoding["draft"];
   /** The feature level of the shard. */
@@ -47,13 +47,13 @@ export function collectionsOf(definition: ObjectDefinition, owner: CollectionOwn
 class OpenCollection implements Collection {
   readonly #name: string;
   readonly #owner: CollectionOwner;
-  /** The last key before this run, if `slips` needs it. */
+  /** The last key before this run, if `warnings` needs it. */
   readonly #last: number | undefined;
 
   constructor(name: string, owner: CollectionOwner) {
     this.#name = name;
     this.#owner = owner;
-    this.#last = owner.slips.checksLateRows ? owner.rows.head(name).last : undefined;
+    this.#last = owner.warnings.checksLateRows ? owner.rows.head(name).last : undefined;
   }
 
   get size(): number {
@@ -73,7 +73,7 @@ class OpenCollection implements Collection {
     const { limit, ...conditions } = optionsOf(options, what, LIST_OPTIONS);
     const count = countOf(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
     const keys = rows.keys(this.#name, rangeOf(conditions, what), count);
-    this.#owner.slips.list(this.#used(), conditions, keys, this.list);
+    this.#owner.warnings.list(this.#used(), conditions, keys, this.list);
     let bytes = 0;
     return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
@@ -85,7 +85,7 @@ class OpenCollection implements Collection {
 
   set(key: unknown, value: unknown): void {
     const what = this.#begin("set", true);
-    if (this.#last !== undefined) this.#owner.slips.set(this.#used(), key, this.#last, this.set);
+    if (this.#last !== undefined) this.#owner.warnings.set(this.#used(), key, this.#last, this.set);
     this.#put(encodeRowKey(key, `the key of ${what}`), this.#encoded(value, what));
   }
 

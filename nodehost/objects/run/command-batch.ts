@@ -12,7 +12,7 @@ import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
-import type { Stamp } from "../state/stamp.js";
+import type { Provenance } from "../state/provenance.js";
 import type { Stored } from "../state/stored-object.js";
 import {
   type Completion,
@@ -44,7 +44,7 @@ import { onlyDeletes } from "./deletions.js";
 import { newerReason, stops, workOf } from "./gate.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { RunResult, Subject } from "./method.js";
-import { taskPauseMs } from "./pauses.js";
+import { taskPauseMs } from "./retry-delays.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
@@ -66,7 +66,7 @@ export class CommandBatch implements Subject {
   #changes: readonly Uint8Array[] = NONE;
   #stateChange: number = StateChange.None;
   #alarmMs: number | null | undefined;
-  #alarmStamp: Stamp | undefined;
+  #alarmProvenance: Provenance | undefined;
   #version = 0;
   /** The state of the last run. */
   #state: Tree = NO_STATE;
@@ -171,7 +171,7 @@ export class CommandBatch implements Subject {
       this.#stateChange = StateChange.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
-      this.#alarmStamp = undefined;
+      this.#alarmProvenance = undefined;
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
@@ -180,13 +180,14 @@ export class CommandBatch implements Subject {
     } else {
       const tooLarge = writesState(result) ? this.#change(result) : undefined;
       if (tooLarge !== undefined) return tooLarge;
-      if (alarmMs !== undefined) [this.#alarmMs, this.#alarmStamp] = [alarmMs, result.alarmStamp];
+      if (alarmMs !== undefined) [this.#alarmMs, this.#alarmProvenance] = [alarmMs, result.alarmProvenance];
       if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
       this.#startedBytes += result.startedBytes;
     }
     if (sent !== undefined) for (const message of sent) this.#sent = pushed(this.#sent, message);
     // The object may be made again in this outcome, and must not get the replies of the removed one.
-    if (removed) this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.stamp) : one));
+    if (removed)
+      this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
     this.#bytes += sentBytes;
     return answer;
   }
@@ -214,7 +215,7 @@ export class CommandBatch implements Subject {
       tasks: this.#tasks,
       sent: this.#sent,
       alarmMs: this.#alarmMs,
-      alarmStamp: this.#alarmStamp,
+      alarmProvenance: this.#alarmProvenance,
       data: stateChange === StateChange.None || stateChange === StateChange.Removed ? undefined : this.#data(),
       taskChanges: this.#taskChanges,
       stateChange,
@@ -320,7 +321,7 @@ export function runTask(
   const { id, key, failures } = task;
   const { machine, now } = batch;
   if (hasFailed(answer)) {
-    const waits = newer !== undefined && shardSupports(machine.level, "stamps");
+    const waits = newer !== undefined && shardSupports(machine.level, "provenance");
     const retryMs = waits ? AWAITS_VERSION_MS : now + taskPauseMs(key, failures, application.random);
     const keepsDetails = shardSupports(machine.level, "failureDetails");
     batch.addTask({ id, retryMs, error: keepsDetails ? application.failures.textOfTask(answer, now) : answer.code });

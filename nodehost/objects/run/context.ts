@@ -13,7 +13,7 @@ import { PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
 import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
-import type { Stamp } from "../state/stamp.js";
+import type { Provenance } from "../state/provenance.js";
 import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { bytesOf } from "../state/task-store.js";
@@ -85,15 +85,15 @@ function idsOf(running: Running): WorkIds {
   return running.ids;
 }
 
-/** The stamp of new work for an object of this type. Work without a name creates nothing by a seed. */
-function stampOf(running: Running, type: string, ...name: readonly string[]): Stamp | undefined {
+/** The provenance of new work for an object of this type. Work without a name creates nothing by a seed. */
+function provenanceOf(running: Running, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
-  if (!shardSupports(level, "stamps")) return undefined;
+  if (!shardSupports(level, "provenance")) return undefined;
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
 /** Below feature level 4 waiting work counts as the version of its object, which this command raises. */
-export function warnOfUnstampedWork({ method: { type, definition }, subject: { stored }, warnings }: Running): void {
+export function warnOfUnversionedWork({ method: { type, definition }, subject: { stored }, warnings }: Running): void {
   if (!stored?.refs?.incarnation || stored.version === definition.version) return;
   const problem = `objects of ${type} get version ${definition.version} before feature level 4`;
   const effect = `so timers, effects and replies that version ${stored.version} has stored get from = ${definition.version}`;
@@ -138,7 +138,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
   }
   if (alarmMs !== null) warnOfDelay(running, "wakeAt", alarmMs);
   result.alarmMs = alarmMs;
-  result.alarmStamp = alarmMs === null ? undefined : stampOf(running, method.type, "wakeAt");
+  result.alarmProvenance = alarmMs === null ? undefined : provenanceOf(running, method.type, "wakeAt");
 }
 
 /** The time 0 is a way to say "at once". */
@@ -183,9 +183,9 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
     const what = `a reply is two objects, which args.${label} of "${method.type}" can never accept`;
     throw new Mistake(`ask: ${what}: give it two schemas, or none`);
   }
-  const { type, key, name, args, stamp } = messageOf(running, "ask", given);
+  const { type, key, name, args, provenance } = messageOf(running, "ask", given);
   const asker = { type: method.type, key: invocation.key, version: method.definition.version };
-  send(running, { kind: TaskKind.Ask, type, key, name, args, stamp, incarnation: 0, label, asker });
+  send(running, { kind: TaskKind.Ask, type, key, name, args, provenance, incarnation: 0, label, asker });
   result.isAwaited = true;
 }
 
@@ -196,7 +196,7 @@ function start(running: Running, given: unknown, args: readonly unknown[]): void
   const { effects = {} } = definition;
   const effect = ownEffect(definition, given, "start");
   const label = idsOf(running).next("start", effect);
-  const stamp = stampOf(running, type);
+  const provenance = provenanceOf(running, type);
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
   const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
@@ -207,7 +207,7 @@ function start(running: Running, given: unknown, args: readonly unknown[]): void
     key,
     name,
     args: bytes,
-    stamp,
+    provenance,
     incarnation: 0,
     label,
     attempts: 0,
@@ -252,8 +252,8 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   checkSchemas(definition, name, args, "schedule of");
   const bytes = encoded(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
   warnOfDelay(running, "schedule", dueMs);
-  const stamp = stampOf(running, definition.name, "schedule", label);
-  addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, stamp }, dueMs);
+  const provenance = provenanceOf(running, definition.name, "schedule", label);
+  addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, provenance }, dueMs);
 }
 
 function expireAt(running: Running, timeMs: unknown): void {
@@ -276,7 +276,7 @@ function cancel(running: Running, what: string, label: string): void {
 
 function addTaskChange(
   running: Running,
-  { kind, label, name, args, stamp }: Omit<TaskChange, "dueMs">,
+  { kind, label, name, args, provenance }: Omit<TaskChange, "dueMs">,
   timeMs: number | null,
 ): void {
   const { invocation, subject, result } = running;
@@ -287,7 +287,7 @@ function addTaskChange(
       ? timeMs
       : Math.max(timeMs, subject.now);
   result.taskChanges ??= [];
-  result.taskChanges.push({ kind, label, dueMs, name, args, stamp });
+  result.taskChanges.push({ kind, label, dueMs, name, args, provenance });
   if (dueMs !== null) result.isAwaited = true;
 }
 
@@ -342,7 +342,7 @@ function messageOf(running: Running, what: string, [target, key, command, ...arg
     key,
     name,
     args: bytes,
-    stamp: stampOf(running, type, "send", type, key, name),
+    provenance: provenanceOf(running, type, "send", type, key, name),
   };
 }
 

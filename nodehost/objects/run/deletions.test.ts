@@ -108,10 +108,10 @@ test("an object that is called after its time expires ahead of other timers", as
   assert.deepEqual(entries.filter((entry) => !addsNothing(entry)).map(kindOf), []);
 });
 
-test("attempts are handed back, stalls are reported, and effects that were given up are cleared", () => {
+test("attempts are requeued, stalls are reported, and effects that were given up are cleared", () => {
   const batch = { replicaId: 1, claims: [], reports: [] };
   const entries = [
-    effectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, handedBackBy: 1 }] }),
+    effectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
     effectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
     forgetEntry([]),
   ];

@@ -88,7 +88,7 @@ export interface Arrival {
 
 /** What the executor needs to keep work away from an object that has expired. tasks/expiry-waits.ts implements it. */
 interface Expiries {
-  holds(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean;
+  blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean;
   hurry(object: ObjectName, resume: () => void): void;
   onChanged(object: ObjectName): void;
 }
@@ -149,7 +149,7 @@ export class Executor {
   /** The entries under way. Not a Set, whose outgrown tables would keep their calls alive until a full collection. */
   readonly #proposed: (readonly Group[])[] = [];
   /** The commands that wait for the end of their expired object, by its type and key. */
-  readonly #held = new Map<string, Set<Pending>>();
+  readonly #setAside = new Map<string, Set<Pending>>();
   #openCount = 0;
   #sweeping = false;
   /** Set during a turn in which the disk has room only for deletions. */
@@ -344,7 +344,7 @@ export class Executor {
         continue;
       }
       if (batch.incarnation !== 0 && this.#hasExpiredFor(work, batch)) {
-        if ("call" in work) this.#hold(queue, pending);
+        if ("call" in work) this.#awaitExpiry(queue, pending);
         else this.#defer(queue.waiting.slice(taken - 1), undefined);
         continue;
       }
@@ -362,18 +362,18 @@ export class Executor {
   #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
     const { expiry } = this.#parts;
     return "call" in work
-      ? expiry.holds("command", stored, now, work.call.origin)
-      : expiry.holds(workOf(work), stored, now);
+      ? expiry.blocks("command", stored, now, work.call.origin)
+      : expiry.blocks(workOf(work), stored, now);
   }
 
-  #hold(object: Queue, pending: Pending): void {
+  #awaitExpiry(object: Queue, pending: Pending): void {
     const name = objectOf(object);
-    const held = this.#held.get(name) ?? new Set();
-    this.#held.set(name, held.add(pending));
+    const commands = this.#setAside.get(name) ?? new Set();
+    this.#setAside.set(name, commands.add(pending));
     this.#parts.expiry.hurry(object, () => {
-      this.#held.delete(name);
+      this.#setAside.delete(name);
       const queue = this.#queueOf(object);
-      queue.waiting = [...held, ...queue.waiting];
+      queue.waiting = [...commands, ...queue.waiting];
       if (!queue.busy) this.#runSoon(queue);
     });
   }
@@ -541,8 +541,8 @@ export class Executor {
     const { work, answer, open } = pending;
     const outcome = answer === undefined ? "rejected" : "unknown";
     if (!open) return;
-    const isHeld = "call" in work && this.#held.get(objectOf(work.call))?.has(pending) === true;
-    const what = "call" in work ? (isHeld ? expiredText(work.call) : work.method.what) : work.type;
+    const isSetAside = "call" in work && this.#setAside.get(objectOf(work.call))?.has(pending) === true;
+    const what = "call" in work ? (isSetAside ? expiredText(work.call) : work.method.what) : work.type;
     this.#settle(pending, new OpError(code, what, { outcome }));
   }
 
@@ -550,7 +550,7 @@ export class Executor {
   *#open(): Iterable<Pending> {
     for (const { waiting } of this.#ready) yield* waiting;
     for (const groups of this.#proposed) for (const { calls, queue } of groups) yield* [...calls, ...queue.waiting];
-    for (const held of this.#held.values()) yield* held;
+    for (const commands of this.#setAside.values()) yield* commands;
   }
 
   #sweepLater(): void {
@@ -560,7 +560,8 @@ export class Executor {
       const nowMs = this.#replica.env.now();
       for (const pending of this.#open())
         if (pending.arrival.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
-      for (const held of this.#held.values()) for (const pending of held) if (!pending.open) held.delete(pending);
+      for (const commands of this.#setAside.values())
+        for (const pending of commands) if (!pending.open) commands.delete(pending);
       if (this.#openCount > 0) this.#sweepLater();
     });
   }

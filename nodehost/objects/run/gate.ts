@@ -1,6 +1,6 @@
 /**
  * The gate: one table that says whether work may run now, for each kind of work and each state that can be in its way.
- * All work of a shard asks here, and no other code outside of state/ and the code of splits tests the shard's state. A
+ * All work of a shard asks here, and only state/ and the code of splits test by themselves whether it is frozen. A
  * new kind of work is a row and a new state is a column, so that no path can forget a state.
  *
  * The gate decides, and the part that has the work carries the verdict out. Calls wait in waits.ts, and tasks in the
@@ -28,40 +28,9 @@ export type Obstacle = Exclude<ShardState, "open"> | "expired" | "tooNew" | "ful
 /** "forwarded": the child with the object's key does the work. "skips": the work runs, and leaves the object out. */
 export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
 
-export type Work =
-  | "command"
-  | "query"
-  | "watch"
-  | "follow"
-  | "find"
-  | "keys"
-  /** Tasks. A message may be an ask or a reply, and a timer may be an alarm. */
-  | "message"
-  | "timer"
-  | "result"
-  | "expiry"
-  | "effect"
-  /** Carrying the outbox to other shards, and taking their messages into the inbox. */
-  | "sending"
-  | "delivery"
-  /** Filling indexes, freeing rows, and committing the shard's time. */
-  | "upkeep"
-  /** Operations on many objects such as an import, on one object, and those that control a split or a backup. */
-  | "shardOperation"
-  | "objectOperation"
-  | "status"
-  | "control";
+type Cells = [Verdict, Verdict, Verdict, Verdict, Verdict, Verdict];
 
-type Rule = Readonly<Record<Obstacle, Verdict>>;
-
-function row([paused, frozen, retired, expired, tooNew, full]: [
-  Verdict,
-  Verdict,
-  Verdict,
-  Verdict,
-  Verdict,
-  Verdict,
-]): Rule {
+function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<Record<Obstacle, Verdict>> {
   return { paused, frozen, retired, expired, tooNew, full };
 }
 
@@ -70,7 +39,7 @@ function row([paused, frozen, retired, expired, tooNew, full]: [
  * for a frozen shard, because a child may have taken commands already.
  */
 // biome-ignore format: the columns are aligned
-export const GATE: Readonly<Record<Work, Rule>> = {
+export const GATE = {
   //                    paused   frozen     retired      expired  tooNew     full
   command:         row(["runs",  "waits",   "forwarded", "waits", "refused", "refused"]),
   query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
@@ -78,19 +47,25 @@ export const GATE: Readonly<Record<Work, Rule>> = {
   follow:          row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   find:            row(["runs",  "waits",   "refused",   "skips", "refused", "runs"]),
   keys:            row(["runs",  "waits",   "refused",   "skips", "runs",    "runs"]),
+  // Tasks. A message may be an ask or a reply, and a timer may be an alarm.
   message:         row(["waits", "waits",   "forwarded", "waits", "waits",   "waits"]),
   timer:           row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
   result:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
   expiry:          row(["waits", "waits",   "forwarded", "runs",  "runs",    "runs"]),
   effect:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
+  // Carrying the outbox to other shards, and taking their messages into the inbox.
   sending:         row(["waits", "runs",    "runs",      "runs",  "runs",    "runs"]),
   delivery:        row(["runs",  "refused", "refused",   "runs",  "runs",    "refused"]),
+  // Filling indexes, freeing rows, and committing the shard's time.
   upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
+  // Operations: on many objects, such as an import; on one object; and the orders of splits and backups.
   shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
   objectOperation: row(["runs",  "waits",   "forwarded", "runs",  "runs",    "refused"]),
   status:          row(["runs",  "runs",    "refused",   "runs",  "runs",    "runs"]),
   control:         row(["runs",  "runs",    "runs",      "runs",  "runs",    "runs"]),
-};
+} as const;
+
+export type Work = keyof typeof GATE;
 
 type Shard = Pick<ShardMachine, "received" | "split">;
 
@@ -161,7 +136,7 @@ export function newerReason(
   const definition = definitions.get(task.type);
   const work = workOf(task);
   if (definition === undefined || !stops("tooNew", work)) return undefined;
-  const version = task.stamp?.version ?? 0;
+  const version = task.provenance?.version ?? 0;
   if (version <= definition.version) return isEffect(task) ? undefined : tooNew(work, stored, definition);
   const what = `version ${version} stored this ${methodOf(task)}, and this host has version ${definition.version}`;
   return `${what}: it runs when you deploy version ${version} or later, or use object drop`;

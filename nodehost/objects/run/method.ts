@@ -6,7 +6,7 @@ import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.j
 import type { Indexed } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
-import type { Stamp } from "../state/stamp.js";
+import type { Provenance } from "../state/provenance.js";
 import type { Stored } from "../state/stored-object.js";
 import { ALARM, type Completion, CompletionKind, type Effect, type Envelope, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
@@ -62,7 +62,7 @@ export interface RunResult {
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
-  alarmStamp: Stamp | undefined;
+  alarmProvenance: Provenance | undefined;
   sent: Envelope[] | undefined;
   /** Size of its messages, timers and effects, and of the effects alone. */
   sentBytes: number;
@@ -109,8 +109,8 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 }
 
 /** The version of its type under which the work was stored. Below feature level 4 only its object knows one. */
-export function fromOf({ stamp }: Task, stored: Stored | undefined, present: number): number {
-  return (stamp ?? stored)?.version || present;
+export function fromOf({ provenance }: Task, stored: Stored | undefined, present: number): number {
+  return (provenance ?? stored)?.version || present;
 }
 
 /** The arguments after the context. Throws WrongArguments or MalformedError. */

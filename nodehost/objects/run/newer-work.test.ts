@@ -165,7 +165,7 @@ test("old work waits for the version that has changed its object", async () => {
   assert.deepEqual(await take(500), ["old 1 2"]);
 });
 
-test("a message with a stamp waits until the shard of its target may store it", async () => {
+test("a message with provenance waits until the shard of its target may store it", async () => {
   const { shards, take } = tills();
   let level = 3;
   shards.levelOf = (shardId) => (shardId === 1 ? 4 : level);

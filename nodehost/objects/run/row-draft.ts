@@ -7,9 +7,8 @@ import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
 import type { CollectionChange } from "../state/data-changes.js";
-import { valueOfRow, versionOfRow } from "../state/row-version.js";
 import type { ShardData } from "../state/shard-data.js";
-import { baseVersionOf, collectionOf, type Stored } from "../state/stored-object.js";
+import { baseVersionOf, collectionOf, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
 
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;

@@ -1,5 +1,12 @@
-/** Tells the developer about a likely mistake in a method, once per process, and also without a logger. */
+/** Tells the developer about likely mistakes in a method, once per process, and also without a logger. */
+
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
+import { isUnread } from "../../../shared/env/fallback-logger.js";
+import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
+import { callSiteOf, Slips, warnProcess, withPlace } from "../../../shared/objects/slips.js";
+import type { Plain } from "../../../shared/objects/value.js";
+import type { Method } from "./method.js";
+import type { RowDraft } from "./row-draft.js";
 
 export class Warnings {
   readonly #logger: Logger;
@@ -17,4 +24,78 @@ export class Warnings {
     if (this.#logger === silentLogger) process.emitWarning(text, "DrumlineWarning");
     else this.#logger.warn({ method }, text);
   }
+}
+
+const FIRST_STRING = encodeRowKey("", "a key");
+
+/** One collection in one run of a command or query. */
+export interface UsedCollection {
+  readonly method: Method;
+  readonly rows: RowDraft;
+  readonly name: string;
+}
+
+type Callee = (...args: never) => unknown;
+
+/** Warns about calls of a collection that are valid and probably mistakes (shared/objects/slips.ts). */
+export class RowWarnings {
+  readonly #given = new Slips();
+  readonly #logger: Logger;
+  /** Rows that `follow` misses are looked for. It costs a read for each `set`, so only tests do it. */
+  readonly checksLateRows: boolean;
+
+  constructor(logger: Logger, checksLateRows: boolean) {
+    this.#logger = logger;
+    this.checksLateRows = checksLateRows;
+  }
+
+  /** `conditions` are valid, and have selected the encoded `keys`. */
+  list(used: UsedCollection, conditions: Plain, keys: readonly string[], callee: Callee): void {
+    const { after, before, prefix, reverse } = conditions;
+    const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
+    if (prefix === undefined && Object.hasOwn(conditions, "prefix")) {
+      warn("prefix is undefined, so it filters nothing: check the value, or leave prefix out");
+    }
+    if (reverse === true && after !== undefined && !Object.hasOwn(conditions, "before")) {
+      const remedy = "give the last key as before for the next page, or add before: undefined if after is meant";
+      warn(`after selects greater keys, even with reverse: ${remedy}`);
+    }
+    if (after !== undefined && typeof after === typeof before && (after as RowKey) > (before as RowKey)) {
+      warn("after is greater than before, so no row is listed: after is the lower bound, even with reverse");
+    }
+    for (const name of ["after", "before", "prefix"]) {
+      const bound = conditions[name];
+      if (bound === undefined || fitsKeys(used, bound, keys, name !== "prefix")) continue;
+      const others = typeof bound === "string" ? "numbers" : "strings";
+      warn(`${name} is a ${typeof bound}, but the keys are ${others}, and numbers come before all strings`);
+    }
+  }
+
+  /** Call it before the row is set. `last` is the last key of the collection before this command. */
+  set(used: UsedCollection, key: unknown, last: number, callee: Callee): void {
+    const { method, rows, name } = used;
+    if (typeof key !== "number" || !Number.isInteger(key) || key < 1 || key > last) return;
+    if (method.definition.collections?.[name]?.follow !== true) return;
+    if (rows.get(name, encodeRowKey(key, "a key")) !== undefined) return;
+    this.#warn(used, "set adds a row below the last key, which a running follow does not deliver: use append", callee);
+  }
+
+  /** The stack is read only for a new warning, because a mistake may be in every call. */
+  #warn({ method, name }: UsedCollection, mistake: string, callee: Callee): void {
+    const text = `${method.what}: ${name}.${mistake}`;
+    if (!this.#given.isNew(text)) return;
+    const warning = withPlace(text, callSiteOf(callee));
+    if (isUnread(this.#logger)) warnProcess(warning);
+    else this.#logger.warn({ method: method.what }, warning);
+  }
+}
+
+/** False if the collection has only keys of the other type, or if a bound is the text of one of its numbers. */
+function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
+  const { size, last } = rows.head(name);
+  if (size === 0) return true;
+  if (typeof bound === "number") return last > 0 || rows.keys(name, { to: FIRST_STRING }, 1).length > 0;
+  const hasNumber = keys.some((key) => key < FIRST_STRING);
+  if (isBound && hasNumber && /^\d+$/.test(String(bound))) return false;
+  return keys.some((key) => key >= FIRST_STRING) || rows.keys(name, { from: FIRST_STRING }, 1).length > 0;
 }

@@ -125,8 +125,8 @@ test("below feature level 4 ids are random, because alarms with one time could n
 test("the id of an effect is the same in every release", () => {
   const message = { type: "plan", key: "ann", name: "bill", args: new Uint8Array(0) };
   const progress = { id: 7, dueMs: 0, failures: 0, error: "" };
-  const stamp = { version: 1, seed: "seed" };
-  const timer = { ...message, ...progress, kind: TaskKind.Timer, incarnation: 1, label: "x", stamp };
+  const provenance = { version: 1, seed: "seed" };
+  const timer = { ...message, ...progress, kind: TaskKind.Timer, incarnation: 1, label: "x", provenance };
   const ids = new WorkIds(timer, { uuid: () => assert.fail("a random id") });
   assert.deepEqual(
     [ids.next("start", "charge"), ids.next("start", "charge")],

@@ -25,7 +25,7 @@ export class WorkIds {
   /** `name` tells the work from the other work of this run, such as `["start", "charge"]`. */
   next(...name: readonly string[]): string {
     const task = this.#task;
-    const seed = task?.stamp && (task.kind === TaskKind.Result ? task.label : task.stamp.seed);
+    const seed = task?.provenance && (task.kind === TaskKind.Result ? task.label : task.provenance.seed);
     if (task === undefined || !seed) return this.#random.uuid();
     // A reply has the seed of its ask, and `done` that of `failed`.
     const input = JSON.stringify([seed, task.kind, task.type, task.key, task.name, ...name]);

@@ -4,15 +4,15 @@
  * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with
  * it. A timer is either a row or a task, never both. An effect becomes its result in one step, so it has at most one.
  * An attempt is claimed before it runs, so the count of attempts includes those whose host has died. Those that
- * a planned stop has handed back keep their numbers, and are counted apart.
+ * a planned stop has requeued keep their numbers, and are counted apart.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import type { Versions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
+import { type Provenance, seedOfOldTimer } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
-import { type Stamp, seedOfOldTimer } from "./stamp.js";
 import { baseVersionOf, type Stored } from "./stored-object.js";
 import {
   ALARM,
@@ -57,8 +57,13 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
   return data.tables.objects.get(type, key)?.refs?.incarnation;
 }
 
-/** Work without a stamp counts as the version that its object had at the upgrade. Old messages get no seed. */
-export function oldStampOf(task: NewTask, dueMs: number, stored: Stored | undefined, written: Versions): Stamp {
+/** Work without provenance counts as the version that its object had at the upgrade. Old messages get no seed. */
+export function oldProvenanceOf(
+  task: NewTask,
+  dueMs: number,
+  stored: Stored | undefined,
+  written: Versions,
+): Provenance {
   const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
   if (task.kind === TaskKind.Timer) return { version, seed: seedOfOldTimer(task.label, dueMs) };
   return { version, seed: task.kind === TaskKind.Alarm ? seedOfOldTimer(ALARM, dueMs) : "" };
@@ -74,16 +79,16 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
   const { data, tasks } = parts;
   const incarnation = incarnationOf(parts, { type, key }) ?? 0;
   if (incarnation === 0) return;
-  for (const { kind, label, dueMs, name, args, stamp } of taskChanges) {
+  for (const { kind, label, dueMs, name, args, provenance } of taskChanges) {
     if (kind === TaskKind.Effect) {
       if (dueMs === null) cancelEffects(parts, incarnation, name);
-      else tasks.add({ kind, type, key, name, args, stamp, incarnation, label, attempts: 0, runner: 0 }, dueMs);
+      else tasks.add({ kind, type, key, name, args, provenance, incarnation, label, attempts: 0, runner: 0 }, dueMs);
       continue;
     }
     tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);
     if (dueMs === null) data.timers.delete(incarnation, label);
     else {
-      data.timers.set({ type, key, name, args, stamp, incarnation, label, dueMs });
+      data.timers.set({ type, key, name, args, provenance, incarnation, label, dueMs });
       parts.listener?.onTimer(dueMs);
     }
   }
@@ -100,9 +105,9 @@ function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: 
 
 /** Puts a message into the outbox. An ask gets the incarnation that its sender has now. */
 export function send(parts: TaskState, envelope: Envelope): void {
-  const stamped =
+  const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
-  const numbered = parts.outbox.add(stamped, parts.timeMs);
+  const numbered = parts.outbox.add(withProvenance, parts.timeMs);
   parts.listener?.onSent(numbered);
 }
 
@@ -119,10 +124,10 @@ export function receive(parts: TaskState, envelope: Envelope): void {
 export function fire(parts: TaskState, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRED.timers)) {
-    const { type, key, name, args, stamp, incarnation, label, dueMs } = timer;
+    const { type, key, name, args, provenance, incarnation, label, dueMs } = timer;
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
-      parts.tasks.add({ kind, type, key, name, args, stamp, incarnation, label }, dueMs);
+      parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
     // The label must not count, or entries in existing logs would fire fewer timers.
     bytes += bytesOf({ key, args });
     if (bytes >= FIRED.bytes) return;
@@ -170,13 +175,13 @@ function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner
 }
 
 function applyReport({ tasks, givenUp, timeMs }: TaskState, report: Report): void {
-  const { id, attempt, completion, retry, handedBackBy } = report;
+  const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   // The success of an earlier attempt is still true. Its failure says nothing about the later one.
   if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
-  if (handedBackBy !== undefined) {
-    if (task.runner === handedBackBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });
+  if (requeuedBy !== undefined) {
+    if (task.runner === requeuedBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });
   } else if (retry === undefined) {
     tasks.remove(id);
     if (completion !== undefined) tasks.add(resultOfEffect(task, completion), timeMs);

@@ -17,7 +17,7 @@
  *   indexPage   text type; varint count and texts of the starts of the indexes; u8 1 if the fill advances, and then
  *               the first keys of this page and the next as in fill; varint count, each a text key, varint revision,
  *               varint count and texts of the values
- *   census      text type
+ *   recount     text type
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
@@ -200,8 +200,8 @@ export function readIndexPage(r: ValueReader): IndexPage {
   };
 }
 
-export function censusEntry(type: string): Uint8Array {
-  return beginEntry(EntryKind.Census).text(type).finish();
+export function recountEntry(type: string): Uint8Array {
+  return beginEntry(EntryKind.Recount).text(type).finish();
 }
 
 export function stageEntry({ timeMs, id, part, rows }: Stage): Uint8Array {

@@ -26,8 +26,8 @@
  *   forget     (19) takes effects that were given up off their list: given-up.ts
  *   declare    (20) the indexes of a type: data-changes.ts, as are the next two
  *   indexPage  (21) the values of a page of objects in some of these indexes
- *   census     (22) counts a page of objects by their versions
- *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts
+ *   recount    (22) counts a page of objects by their versions
+ *   alarms     (25) task outcomes, each also with the provenance of the alarm that it sets: outcome.ts
  *   freeze     (26) the orders of a split: split.ts, as are the next two
  *   thaw       (27)
  *   retire     (28)
@@ -67,7 +67,7 @@ export const EntryKind = {
   Forget: 19,
   Declare: 20,
   IndexPage: 21,
-  Census: 22,
+  Recount: 22,
   AlarmOutcomes: 25,
   Freeze: 26,
   Thaw: 27,

@@ -60,10 +60,10 @@ export function fireNamed({ data, tasks }: TaskState, r: ValueReader): void {
   for (const { incarnation, label } of names) {
     const timer = data.timers.get(incarnation, label);
     if (timer === undefined || timer.dueMs > timeMs) continue;
-    const { type, key, name, args, stamp, dueMs } = timer;
+    const { type, key, name, args, provenance, dueMs } = timer;
     if (data.tables.objects.get(type, key)?.refs?.incarnation !== incarnation) continue;
     data.timers.delete(incarnation, label);
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
-    tasks.add({ kind, type, key, name, args, stamp, incarnation, label }, dueMs);
+    tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
   }
 }

@@ -27,7 +27,7 @@ import {
   applyTaskChanges,
   fire,
   needsIncarnation,
-  oldStampOf,
+  oldProvenanceOf,
   receive,
   send,
   type TaskState,
@@ -182,7 +182,7 @@ export abstract class ShardMachine {
   }
 
   get tasks(): Readonly<
-    Omit<TaskStore, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect" | "stampAll">
+    Omit<TaskStore, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect" | "addProvenance">
   > {
     return this.#tasks;
   }
@@ -249,7 +249,7 @@ export abstract class ShardMachine {
     BoundOutcomes: { needs: "boundAnswers", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     DataOutcomes: { needs: "collections", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     TaskOutcomes: { needs: "timersAndEffects", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
-    AlarmOutcomes: { needs: "stamps", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    AlarmOutcomes: { needs: "provenance", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
 
     Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
     Envelopes: {
@@ -277,7 +277,7 @@ export abstract class ShardMachine {
     Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readFill(r)) },
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
     IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
-    Census: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
+    Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
     Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
@@ -393,12 +393,12 @@ export abstract class ShardMachine {
   }
 
   #applyLevel(level: number): void {
-    const hadStamps = shardSupports(this.#level, "stamps");
+    const hadProvenance = shardSupports(this.#level, "provenance");
     const hadVersions = shardSupports(this.#level, "rowVersions");
     this.#raise(level);
     if (!hadVersions && shardSupports(this.#level, "rowVersions")) this.#data.keepVersions(this.#written);
-    if (hadStamps || !shardSupports(this.#level, "stamps") || this.#tasks.all.size === 0) return;
-    this.#tasks.stampAll();
+    if (hadProvenance || !shardSupports(this.#level, "provenance") || this.#tasks.all.size === 0) return;
+    this.#tasks.addProvenance();
     this.listener?.onRestored();
   }
 
@@ -442,7 +442,7 @@ export abstract class ShardMachine {
       const task = this.#tasks.remove(id);
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
     }
-    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmStamp);
+    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
     if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
     for (const message of sent) send(this.#taskState(), message);
     return true;
@@ -591,8 +591,8 @@ export abstract class ShardMachine {
       onEffectGone: (task) => this.listener?.onEffectGone(task),
     };
     return new TaskStore(listener, (task, dueMs) =>
-      shardSupports(this.#level, "stamps")
-        ? oldStampOf(task, dueMs, this.find(task.type, task.key), this.#written)
+      shardSupports(this.#level, "provenance")
+        ? oldProvenanceOf(task, dueMs, this.find(task.type, task.key), this.#written)
         : undefined,
     );
   }

@@ -59,10 +59,10 @@ export class Outbox {
 
 /** No spread, which would give each copy a hidden class of its own in Node 20. */
 function numbered(number: number, envelope: Envelope): SentMessage {
-  const { kind, type, key, name, args, stamp } = envelope;
-  if (kind === TaskKind.Message) return { kind, type, key, name, args, stamp, number };
+  const { kind, type, key, name, args, provenance } = envelope;
+  if (kind === TaskKind.Message) return { kind, type, key, name, args, provenance, number };
   const { incarnation, label, asker, completion }: ExtensionFields = envelope;
-  return { kind, type, key, name, args, stamp, number, incarnation, label, asker, completion } as SentMessage;
+  return { kind, type, key, name, args, provenance, number, incarnation, label, asker, completion } as SentMessage;
 }
 
 /** About the time at which the message was sent, in milliseconds since 1970. */

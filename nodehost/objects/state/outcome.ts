@@ -6,7 +6,7 @@
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
  *            entry of data outcomes, data (data-changes.ts); in one of task outcomes, data and changes of
  *            tasks (task-changes.ts), and its sent messages are envelopes (task.ts); in one of alarm outcomes also u8 1
- *            and the stamp of the alarm (stamp.ts), or u8 0; state
+ *            and the provenance of the alarm (provenance.ts), or u8 0; state
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
@@ -22,7 +22,7 @@ import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { readStamp, type Stamp, writeStamp } from "./stamp.js";
+import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { type Envelope, isBare, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
@@ -65,7 +65,7 @@ export interface Outcome {
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
   /** That of the new alarm. From feature level 4 on. */
-  readonly alarmStamp?: Stamp | undefined;
+  readonly alarmProvenance?: Provenance | undefined;
   /** From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
   /** Its timers and effects. From feature level 3 on. */
@@ -88,8 +88,8 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
 }
 
 /** The simplest kind of entry that holds this outcome. Each has the parts of those with lower numbers. */
-function kindFor({ calls, sent, alarmStamp, data, taskChanges }: Outcome): number {
-  if (alarmStamp !== undefined) return EntryKind.AlarmOutcomes;
+function kindFor({ calls, sent, alarmProvenance, data, taskChanges }: Outcome): number {
+  if (alarmProvenance !== undefined) return EntryKind.AlarmOutcomes;
   if (taskChanges !== undefined || !sent.every(isBare)) return EntryKind.TaskOutcomes;
   if (data !== undefined) return EntryKind.DataOutcomes;
   return calls[0]?.binding === undefined ? EntryKind.Outcomes : EntryKind.BoundOutcomes;
@@ -126,7 +126,7 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
     if (hasData) writeData(w, data);
     if (hasTaskChanges) writeTaskChanges(w, taskChanges);
-    if (outcome.alarmStamp !== undefined) writeStamp(w.u8(1), outcome.alarmStamp);
+    if (outcome.alarmProvenance !== undefined) writeProvenance(w.u8(1), outcome.alarmProvenance);
     else if (kind === EntryKind.AlarmOutcomes) w.u8(0);
     w.u8(stateChange).varint(size).blobs(bytes);
   }
@@ -139,7 +139,7 @@ export class EntryReader {
   readonly #index: number;
   readonly #hasData: boolean;
   readonly #hasTaskChanges: boolean;
-  readonly #hasAlarmStamps: boolean;
+  readonly #hasAlarmProvenance: boolean;
   readonly #shared: (type: string) => string;
   /** The last one that was read. Most outcomes have the same, and then need no new string. */
   #type = "";
@@ -154,7 +154,7 @@ export class EntryReader {
     this.#shared = shared;
     this.#reader = r;
     this.#caller = kind === EntryKind.Outcomes ? undefined : "";
-    this.#hasAlarmStamps = kind === EntryKind.AlarmOutcomes;
+    this.#hasAlarmProvenance = kind === EntryKind.AlarmOutcomes;
     this.#hasTaskChanges = kind >= EntryKind.TaskOutcomes;
     this.#hasData = kind >= EntryKind.DataOutcomes;
     this.#index = index;
@@ -176,7 +176,7 @@ export class EntryReader {
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;
     const taskChanges = this.#hasTaskChanges ? r.list(readTaskChange) : undefined;
-    const alarmStamp = this.#hasAlarmStamps && r.u8() === 1 ? readStamp(r) : undefined;
+    const alarmProvenance = this.#hasAlarmProvenance && r.u8() === 1 ? readProvenance(r) : undefined;
     const stateChange = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
@@ -189,7 +189,7 @@ export class EntryReader {
       tasks,
       sent,
       alarmMs,
-      alarmStamp,
+      alarmProvenance,
       data,
       taskChanges,
       stateChange,

@@ -3,7 +3,7 @@
  *
  * The table of objects has one prefix for each type. The table of rows has these prefixes:
  *
- *   rows     number of a collection, row key → value, perhaps with its version (row-version.ts)
+ *   rows     number of a collection, row key → value, perhaps with its version (stored-object.ts)
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
  *   indexes  type → IndexState, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → Staged: rows that an import has sent ahead of their object
@@ -39,7 +39,6 @@ import {
   type Stage,
 } from "./data-changes.js";
 import { IndexSets, type StoredIndex, startOfIndex } from "./index-sets.js";
-import { withVersion } from "./row-version.js";
 import {
   baseVersionOf,
   bytesOfRow,
@@ -49,6 +48,7 @@ import {
   objectKind,
   ROW_KIND,
   type Stored,
+  withVersion,
 } from "./stored-object.js";
 import { TIMERS, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
@@ -157,7 +157,7 @@ export class ShardData {
       this.#rows.delete("indexes", type);
     }
     for (const type of this.#objects.counts().keys()) {
-      if ((written.get(type) ?? 0) > 1) this.versionCounts.beginCensus(type);
+      if ((written.get(type) ?? 0) > 1) this.versionCounts.beginRecount(type);
     }
   }
 
@@ -236,7 +236,7 @@ export class ShardData {
       const old = heads.find(({ name }) => name === change.name);
       heads = [
         ...heads.filter((head) => head !== old),
-        this.#changed(old, base === version ? change : stamped(change, version), revision),
+        this.#changed(old, base === version ? change : withProvenance(change, version), revision),
       ];
     }
     const old = before?.refs?.entries ?? [];
@@ -409,7 +409,7 @@ export function replaces({ version, names }: Declaration, old: Declaration | und
   return names.length !== old.names.length || names.some((name, at) => name !== old.names[at]);
 }
 
-function stamped(change: CollectionChange, version: number): CollectionChange {
+function withProvenance(change: CollectionChange, version: number): CollectionChange {
   return { ...change, rows: change.rows.map(([key, value]) => [key, value && withVersion(value, version)]) };
 }
 

@@ -1,7 +1,7 @@
 /**
  * Timers and effects in the log: the changes of tasks in an outcome (outcome.ts), and two kinds of entries.
  *
- *   changes  varint count, each a u8 kind (task.ts), possibly a stamp (stamp.ts), text label, varint time (0: cancels
+ *   changes  varint count, each a u8 kind (task.ts), possibly provenance, text label, varint time (0: cancels
  *            the timer, otherwise its time + 1), text name of the task, bytes of the arguments. From feature level 4
  *            on, kind 8 cancels the effects whose task has this name
  *   fire     varint time. The first timers that are due then become tasks
@@ -10,14 +10,14 @@
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
  *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
- *            varint replica, whose attempt is handed back · u8 4: the effect is given up; failure (given-up.ts)
+ *            varint replica, whose attempt is requeued · u8 4: the effect is given up; failure (given-up.ts)
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
-import { readStamp, STAMPED, type Stamp, writeKind } from "./stamp.js";
+import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
 import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** The stored kind of a change that cancels effects. It follows the numbers of `TaskKind`. */
@@ -32,7 +32,7 @@ export interface TaskChange {
   readonly dueMs: number | null;
   readonly name: string;
   readonly args: Uint8Array;
-  readonly stamp?: Stamp | undefined;
+  readonly provenance?: Provenance | undefined;
 }
 
 /** One attempt of an effect. */
@@ -46,7 +46,7 @@ export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
   /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due at once. */
-  readonly handedBackBy?: number | undefined;
+  readonly requeuedBy?: number | undefined;
   /** The effect has failed for good, and has no `failed`. */
   readonly givenUp?: FinalFailure | undefined;
 }
@@ -67,8 +67,8 @@ export interface AttemptBatch {
 
 export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChange[] = []): void {
   w.varint(taskChanges.length);
-  for (const { kind, label, dueMs, name, args, stamp } of taskChanges) {
-    writeKind(w, kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind, stamp).text(label);
+  for (const { kind, label, dueMs, name, args, provenance } of taskChanges) {
+    writeKind(w, kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind, provenance).text(label);
     w.varint(dueMs === null ? 0 : dueMs + 1);
     w.text(name).blob(args);
   }
@@ -76,8 +76,8 @@ export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChang
 
 export function readTaskChange(r: ValueReader): TaskChange {
   const first = r.u8();
-  const stored = first & ~STAMPED;
-  const stamp = stored === first ? undefined : readStamp(r);
+  const stored = first & ~HAS_PROVENANCE;
+  const provenance = stored === first ? undefined : readProvenance(r);
   const [label, time, name] = [r.text(), r.varint(), r.text()];
   const kind = stored === CANCEL_EFFECTS && time === 0 ? TaskKind.Effect : stored;
   const isKnown = kind === TaskKind.Timer || kind === TaskKind.Expiry || kind === TaskKind.Effect;
@@ -86,7 +86,7 @@ export function readTaskChange(r: ValueReader): TaskChange {
   }
   // The stored kind of an effect always starts one.
   const dueMs = time > 0 ? time - 1 : stored === TaskKind.Effect ? 0 : null;
-  return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), stamp };
+  return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }
 
 export function fireEntry(timeMs: number): Uint8Array {
@@ -97,11 +97,11 @@ export function effectsEntry({ replicaId, claims, reports, stall }: AttemptBatch
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
-  for (const { id, attempt, completion, retry, handedBackBy, givenUp } of reports) {
+  for (const { id, attempt, completion, retry, requeuedBy, givenUp } of reports) {
     w.varint(id).varint(attempt);
     if (completion !== undefined) writeCompletion(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
-    else if (handedBackBy !== undefined) w.u8(3).varint(handedBackBy);
+    else if (requeuedBy !== undefined) w.u8(3).varint(requeuedBy);
     else if (givenUp !== undefined) writeFinalFailure(w.u8(4), givenUp);
     else w.u8(0);
   }
@@ -118,7 +118,7 @@ export function readAttemptBatch(r: ValueReader): AttemptBatch {
 
 function readReport(r: ValueReader): Report {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
-  if (form === 3) return { id, attempt, handedBackBy: r.varint() };
+  if (form === 3) return { id, attempt, requeuedBy: r.varint() };
   if (form === 4) return { id, attempt, givenUp: readFinalFailure(r) };
   if (form > 4) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readCompletion(r) : undefined;

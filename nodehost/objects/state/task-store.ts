@@ -10,7 +10,7 @@ import { assertNever } from "../../../shared/assert.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
-import type { Stamp } from "./stamp.js";
+import type { Provenance } from "./provenance.js";
 import {
   ALARM,
   type Effect,
@@ -67,8 +67,8 @@ export interface TaskListener {
   onEffectGone(task: Task): void;
 }
 
-/** Makes the stamp of work that was stored without one. Undefined below feature level 4. */
-export type OldStamp = (task: NewTask, dueMs: number) => Stamp | undefined;
+/** Makes the provenance of work that was stored without any. Undefined below feature level 4. */
+export type OldProvenance = (task: NewTask, dueMs: number) => Provenance | undefined;
 
 export class TaskStore {
   readonly #tasks = new Map<number, Task>();
@@ -79,7 +79,7 @@ export class TaskStore {
   /** Ids of the tasks that end with their object, by its incarnation. */
   readonly #owned = new Map<number, Set<number>>();
   readonly #listener: TaskListener | undefined;
-  readonly #oldStamp: OldStamp | undefined;
+  readonly #oldProvenance: OldProvenance | undefined;
   readonly effectBudget = new EffectBudget();
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
@@ -93,8 +93,8 @@ export class TaskStore {
   readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
-  constructor(listener?: TaskListener, oldStamp?: OldStamp) {
-    this.#oldStamp = oldStamp;
+  constructor(listener?: TaskListener, oldProvenance?: OldProvenance) {
+    this.#oldProvenance = oldProvenance;
     this.#listener = listener;
   }
 
@@ -151,9 +151,9 @@ export class TaskStore {
   }
 
   /** `null` clears the alarm. */
-  setAlarm(type: string, key: string, dueMs: number | null, stamp?: Stamp): void {
+  setAlarm(type: string, key: string, dueMs: number | null, provenance?: Provenance): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
-    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING, stamp }, dueMs);
+    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING, provenance }, dueMs);
   }
 
   timerOf(incarnation: number, label: string): Task | undefined {
@@ -167,17 +167,17 @@ export class TaskStore {
 
   add(given: NewTask, dueMs: number, failures = 0, error = ""): void {
     this.lastId += 1;
-    const stamp = given.stamp ?? this.#oldStamp?.(given, dueMs);
-    const task = taskOf(given, { id: this.lastId, dueMs, failures, error }, stamp);
+    const provenance = given.provenance ?? this.#oldProvenance?.(given, dueMs);
+    const task = taskOf(given, { id: this.lastId, dueMs, failures, error }, provenance);
     this.#put(task);
     this.#listener?.onTask(task);
   }
 
   /** Call it when the shard reaches feature level 4. The listener is not told. */
-  stampAll(): void {
+  addProvenance(): void {
     for (const old of this.#tasks.values()) {
       this.#track(old, -1);
-      this.#put(taskOf(old, old, old.stamp ?? this.#oldStamp?.(old, old.dueMs)));
+      this.#put(taskOf(old, old, old.provenance ?? this.#oldProvenance?.(old, old.dueMs)));
     }
   }
 
@@ -284,7 +284,7 @@ export class TaskStore {
  * Gives every task one of two hidden classes, which keeps the code that reads tasks fast. A plain message with the name
  * `ALARM` is an alarm, because their bytes do not differ.
  */
-function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, stamp = given.stamp): Task {
+function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, provenance = given.provenance): Task {
   const { kind, type, key, name, args } = given;
   if (kind === TaskKind.Message || kind === TaskKind.Alarm) {
     return {
@@ -293,7 +293,7 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, stamp 
       key,
       name,
       args,
-      stamp,
+      provenance,
       id,
       dueMs,
       failures,
@@ -303,7 +303,7 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, stamp 
   const { incarnation, label, asker, completion, attempts, runner, uncounted }: ExtensionFields = given;
   // biome-ignore format: one line for the fields of every task, and one for those of the extensions
   return {
-    kind, type, key, name, args, stamp, id, dueMs, failures, error,
+    kind, type, key, name, args, provenance, id, dueMs, failures, error,
     incarnation, label, asker, completion, attempts, runner, uncounted,
   } as Task;
 }

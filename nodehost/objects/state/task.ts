@@ -1,21 +1,21 @@
 /**
  * The eight kinds of tasks, and their bytes. A task is work that an object must do without a caller.
  *
- *   extension   u8 kind, possibly a stamp (stamp.ts), varint incarnation, text label, then the fields of its kind:
- *               ask: text type and text key of the asker, and with a stamp its varint version · reply, result:
+ *   extension   u8 kind, possibly provenance, varint incarnation, text label, then the fields of its kind:
+ *               ask: text type and text key of the asker, and with provenance its varint version · reply, result:
  *               completion · effect: varint attempts, varint runner, and from feature level 4 on varint uncounted
  *               attempts, unless that is 0
  *   completion  u8 kind, text code, bytes of the value
  *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
  *
- * The extension of a plain message or an alarm ends with its stamp, and without one there is none.
+ * The extension of a plain message or an alarm ends with its provenance. Without provenance it has no extension.
  * The other kinds need feature level 3.
  */
 import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
-import { readStamp, STAMPED, type Stamp, writeKind } from "./stamp.js";
+import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
 
 /**
  * These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`.
@@ -45,7 +45,7 @@ export interface Completion {
 
 interface Work extends Message {
   /** Every task has one from feature level 4 on. Messages on their way may lack it. */
-  readonly stamp?: Stamp | undefined;
+  readonly provenance?: Provenance | undefined;
 }
 
 /** Made by `send`. */
@@ -67,7 +67,7 @@ interface Extended<Of> extends Work {
 
 /** A message whose sender wants the answer. The label is the asker's command that takes the reply. */
 export interface Ask extends Extended<Kind["Ask"]> {
-  /** The version is that of the reply's stamp. */
+  /** The version is that of the reply's provenance. */
   readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
 }
 
@@ -88,7 +88,7 @@ export interface Effect extends Extended<Kind["Effect"]> {
   readonly attempts: number;
   /** The replica that has claimed the last attempt, until that has ended; otherwise 0. */
   readonly runner: number;
-  /** Number of the claimed attempts that were handed back. Undefined if none was. */
+  /** Number of the claimed attempts that were requeued. Undefined if none was. */
   readonly uncounted?: number | undefined;
 }
 
@@ -106,13 +106,13 @@ export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 /** The fields of all extensions, for copies that give several kinds one hidden class. */
 export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
-export function plainMessage({ type, key, name, args }: Message, stamp?: Stamp): PlainMessage {
-  return { kind: TaskKind.Message, type, key, name, args, stamp };
+export function plainMessage({ type, key, name, args }: Message, provenance?: Provenance): PlainMessage {
+  return { kind: TaskKind.Message, type, key, name, args, provenance };
 }
 
 /** True for a message in the form of version 0.2. */
-export function isBare({ kind, stamp }: Envelope): boolean {
-  return kind === TaskKind.Message && stamp === undefined;
+export function isBare({ kind, provenance }: Envelope): boolean {
+  return kind === TaskKind.Message && provenance === undefined;
 }
 
 /** The name of a task's method as people know it. */
@@ -141,15 +141,26 @@ export function unknownOutcome(code: string, text: string): Completion {
 
 export function replyTo(ask: Ask, answer: Completion): Reply {
   const { key: label, args, asker, incarnation, label: name } = ask;
-  const stamp = ask.stamp && asker.version ? { version: asker.version, seed: ask.stamp.seed } : undefined;
+  const provenance =
+    ask.provenance && asker.version ? { version: asker.version, seed: ask.provenance.seed } : undefined;
   const completion = { kind: answer.kind, code: answer.code, value: answer.value };
-  return { kind: TaskKind.Reply, type: asker.type, key: asker.key, name, args, stamp, incarnation, label, completion };
+  return {
+    kind: TaskKind.Reply,
+    type: asker.type,
+    key: asker.key,
+    name,
+    args,
+    provenance,
+    incarnation,
+    label,
+    completion,
+  };
 }
 
 export function resultOfEffect(effect: Effect, completion: Completion): Result {
-  const { type, key, args, stamp, incarnation, label } = effect;
+  const { type, key, args, provenance, incarnation, label } = effect;
   const name = `${effectOf(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
-  return { kind: TaskKind.Result, type, key, name, args, stamp, incarnation, label, completion };
+  return { kind: TaskKind.Result, type, key, name, args, provenance, incarnation, label, completion };
 }
 
 export function writeCompletion(w: ValueWriter, { kind, code, value }: Completion): ValueWriter {
@@ -162,16 +173,16 @@ export function readCompletion(r: ValueReader): Completion {
   return { kind, code: r.text(), value: new Uint8Array(r.blob()) };
 }
 
-/** Writes nothing for a plain message or an alarm without a stamp, so that their frames keep the form of 0.2. */
+/** Writes nothing for a plain message or an alarm without provenance, so that their frames keep the form of 0.2. */
 export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
-  const { stamp } = task;
+  const { provenance } = task;
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm)
-    return stamp === undefined ? w : writeKind(w, TaskKind.Message, stamp);
-  writeKind(w, task.kind, stamp).varint(task.incarnation).text(task.label);
+    return provenance === undefined ? w : writeKind(w, TaskKind.Message, provenance);
+  writeKind(w, task.kind, provenance).varint(task.incarnation).text(task.label);
   switch (task.kind) {
     case TaskKind.Ask:
       w.text(task.asker.type).text(task.asker.key);
-      return stamp === undefined ? w : w.varint(task.asker.version ?? 0);
+      return provenance === undefined ? w : w.varint(task.asker.version ?? 0);
     case TaskKind.Reply:
     case TaskKind.Result:
       return writeCompletion(w, task.completion);
@@ -189,27 +200,27 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
 /** Reads the extension of this message, or the u8 0 of a plain one. */
 export function readExtension(r: ValueReader, message: Message): NewTask {
   const stored = r.u8();
-  const kind = stored & ~STAMPED;
-  const stamp = kind === stored ? undefined : readStamp(r);
-  if (kind === TaskKind.Message) return plainMessage(message, stamp);
+  const kind = stored & ~HAS_PROVENANCE;
+  const provenance = kind === stored ? undefined : readProvenance(r);
+  if (kind === TaskKind.Message) return plainMessage(message, provenance);
   const { type, key, name, args } = message;
   const [incarnation, label] = [r.varint(), r.text()];
   switch (kind) {
     case TaskKind.Ask: {
-      const asker = { type: r.text(), key: r.text(), version: stamp && r.varint() };
-      return { kind, type, key, name, args, stamp, incarnation, label, asker };
+      const asker = { type: r.text(), key: r.text(), version: provenance && r.varint() };
+      return { kind, type, key, name, args, provenance, incarnation, label, asker };
     }
     case TaskKind.Reply:
     case TaskKind.Result:
-      return { kind, type, key, name, args, stamp, incarnation, label, completion: readCompletion(r) };
+      return { kind, type, key, name, args, provenance, incarnation, label, completion: readCompletion(r) };
     case TaskKind.Effect: {
       // An effect is never sent, so its extension ends the frame of a snapshot.
       const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
-      return { kind, type, key, name, args, stamp, incarnation, label, attempts, runner, uncounted };
+      return { kind, type, key, name, args, provenance, incarnation, label, attempts, runner, uncounted };
     }
     case TaskKind.Timer:
     case TaskKind.Expiry:
-      return { kind, type, key, name, args, stamp, incarnation, label };
+      return { kind, type, key, name, args, provenance, incarnation, label };
     default:
       throw new MalformedError(`unknown kind ${kind} of a task`);
   }

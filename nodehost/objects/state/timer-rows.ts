@@ -2,14 +2,14 @@
  * The timers that are not due yet, in the shard's table of rows. So they cost no work until their time, and on disk no
  * memory. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
  *
- *   timers  incarnation of the object, name → varint time, message (entry.ts), possibly a stamp (stamp.ts)
+ *   timers  incarnation of the object, name → varint time, message (entry.ts), possibly provenance (provenance.ts)
  *   due     time, incarnation, name → nothing
  */
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { readStamp, type Stamp, writeStamp } from "./stamp.js";
+import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 export const TIMERS = "timers";
@@ -20,7 +20,7 @@ export interface Timer extends Message {
   /** The name that `schedule` has given it. */
   readonly label: string;
   readonly dueMs: number;
-  readonly stamp?: Stamp | undefined;
+  readonly provenance?: Provenance | undefined;
 }
 
 export class TimerRows {
@@ -72,7 +72,7 @@ export class TimerRows {
     const key = encodeNumber(timer.incarnation) + timer.label;
     this.deleteRow(key);
     const w = writeMessage(this.#writer.begin("a timer").varint(timer.dueMs), timer);
-    if (timer.stamp !== undefined) writeStamp(w, timer.stamp);
+    if (timer.provenance !== undefined) writeProvenance(w, timer.provenance);
     this.#rows.set(TIMERS, key, latin1Of(w.since(0)));
     this.#rows.set("due", encodeNumber(timer.dueMs) + key, "");
     this.#earliestMs = Math.min(this.#earliestMs, timer.dueMs);
@@ -111,13 +111,13 @@ export function readTimer(rowKey: string, row: string): Timer {
   const r = new ValueReader(bytesOfRow(row));
   const dueMs = r.varint();
   const { type, key, name, args } = readMessage(r);
-  const stamp = r.isAtEnd ? undefined : readStamp(r);
+  const provenance = r.isAtEnd ? undefined : readProvenance(r);
   return {
     type,
     key,
     name,
     args,
-    stamp,
+    provenance,
     incarnation: decodeNumber(rowKey, 0),
     label: rowKey.slice(NUMBER_CHARS),
     dueMs,

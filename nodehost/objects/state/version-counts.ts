@@ -5,7 +5,7 @@
  *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
  *   census    type → the first key that is not counted yet, for objects from before level 4
  *
- * Invariant: a count covers exactly the objects before the key of the census, and all if the type has none.
+ * Invariant: a count covers exactly the objects before the key of the recount, and all if the type has none.
  */
 import { justAfter, startingWith } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
@@ -13,7 +13,8 @@ import type { Table } from "../table/port.js";
 import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
 
 const VERSIONS = "versions";
-const CENSUS = "census";
+/** The stored prefix of the rows that say how far a recount has got. */
+const RECOUNT = "census";
 /** These numbers decide what an entry does, so they must not change. */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
@@ -26,12 +27,12 @@ export class VersionCounts {
   constructor(objects: Table<Stored>, rows: Table<string>) {
     this.#objects = objects;
     this.#rows = rows;
-    for (const type of rows.keys(CENSUS, {}, Number.POSITIVE_INFINITY)) {
-      this.#uncounted.set(type, String(decodeValue(bytesOfRow(rows.get(CENSUS, type) ?? ""))));
+    for (const type of rows.keys(RECOUNT, {}, Number.POSITIVE_INFINITY)) {
+      this.#uncounted.set(type, String(decodeValue(bytesOfRow(rows.get(RECOUNT, type) ?? ""))));
     }
   }
 
-  /** The types whose census is not done. */
+  /** The types whose recount is not done. */
   get uncounted(): readonly string[] {
     return [...this.#uncounted.keys()];
   }
@@ -52,11 +53,11 @@ export class VersionCounts {
     this.#add(type, to, 1);
   }
 
-  beginCensus(type: string): void {
+  beginRecount(type: string): void {
     this.#setUncounted(type, "");
   }
 
-  /** Counts the next page of a census. */
+  /** Counts the next page of a recount. */
   count(type: string): void {
     const from = this.#uncounted.get(type);
     if (from === undefined) return;
@@ -71,12 +72,12 @@ export class VersionCounts {
       return;
     }
     this.#uncounted.delete(type);
-    this.#rows.delete(CENSUS, type);
+    this.#rows.delete(RECOUNT, type);
   }
 
   #setUncounted(type: string, key: string): void {
     this.#uncounted.set(type, key);
-    this.#rows.set(CENSUS, type, latin1Of(encodeValue(key, CENSUS)));
+    this.#rows.set(RECOUNT, type, latin1Of(encodeValue(key, RECOUNT)));
   }
 
   #add(type: string, version: number, more: number): void {

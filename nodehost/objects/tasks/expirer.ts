@@ -96,7 +96,7 @@ export class Expirer {
   }
 
   /** True if the object has expired, so that a call with this origin must wait. Works on every replica. */
-  holds(stored: Stored | undefined, now: number, origin?: Origin): boolean {
+  hasExpired(stored: Stored | undefined, now: number, origin?: Origin): boolean {
     const expiry = dueExpiryOf(this.#replica.machine, stored, now);
     return expiry !== undefined && (origin === undefined || !this.#effects.includes(expiry, origin));
   }

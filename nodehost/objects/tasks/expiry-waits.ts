@@ -34,7 +34,7 @@ interface Awaited extends ObjectName {
 export class ExpiryWaits {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
-  readonly #expirer: Pick<Expirer, "holds" | "hurry" | "onChanged">;
+  readonly #expirer: Pick<Expirer, "hasExpired" | "hurry" | "onChanged">;
   readonly #objects = new Map<string, Awaited>();
   readonly #reads: Waits;
   #timer: TimerHandle | undefined;
@@ -58,13 +58,13 @@ export class ExpiryWaits {
   }
 
   /** True if the object has expired, and the gate stops this work until the object is gone or lives on. */
-  holds(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
-    return stops("expired", work) && this.#expirer.holds(stored, now, origin);
+  blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
+    return stops("expired", work) && this.#expirer.hasExpired(stored, now, origin);
   }
 
-  /** Like `holds`, at the present time. */
-  holdsNow(work: Work, { type, key, origin }: Called): boolean {
-    return this.isNeeded && this.holds(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
+  /** Like `blocks`, at the present time. */
+  blocksNow(work: Work, { type, key, origin }: Called): boolean {
+    return this.isNeeded && this.blocks(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
 
   /** Call it when a command of an object's own effect is applied, which may have moved the expiry. */
@@ -90,7 +90,7 @@ export class ExpiryWaits {
   wait(work: Work, object: Called, options: CallOptions): Promise<unknown> | undefined {
     if (!this.isNeeded) return undefined;
     this.#replica.checkReadable();
-    if (!this.holdsNow(work, object)) return undefined;
+    if (!this.blocksNow(work, object)) return undefined;
     this.hurry(object);
     return this.#reads.add(objectOf(object), expiredText(object), options);
   }
@@ -142,7 +142,7 @@ export class ExpiryWaits {
     try {
       this.#replica.checkReadable();
       for (const object of [...this.#objects.values()]) {
-        if (this.holdsNow("query", object)) this.#tellRunner(object);
+        if (this.blocksNow("query", object)) this.#tellRunner(object);
         else this.release(object);
       }
     } catch (error) {

@@ -42,7 +42,8 @@ export class Inbox {
     if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
-    if (machine.level < LEVEL_4 && needsLevel4(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
+    if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
+      await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     // This only spares the log an entry. The machine decides, and `commit` throws if that refuses.
     if (!mayRun("delivery", machine) && !takesMessagesOf(machine.split, from)) throw refusalOf(this.#replica);
@@ -111,7 +112,7 @@ function needsLevel4(entry: Uint8Array): boolean {
   const messages = r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope);
   return messages.some(
     (one) =>
-      one.stamp !== undefined ||
+      one.provenance !== undefined ||
       holdsDate(one.args) ||
       (one.kind === TaskKind.Reply && holdsDate(one.completion.value)),
   );

@@ -9,7 +9,7 @@ import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { versionsOf } from "../run/declarations.js";
-import { censusEntry, declareEntry, indexPageEntry } from "../state/data-changes.js";
+import { declareEntry, indexPageEntry, recountEntry } from "../state/data-changes.js";
 import { levelEntry, versionsEntry } from "../state/entry.js";
 import { startOfIndex } from "../state/index-sets.js";
 import { indexStatusOf } from "../state/index-status.js";
@@ -170,7 +170,7 @@ test("a shard of level 3 keeps its indexes at the upgrade, counts its objects, a
   await release(shards, userOf(2, { name }));
   const [{ start } = assert.fail()] = shards.machine().data.indexesOf("user");
   shards.level = 4;
-  await shards.world.when("the census has begun", () => shards.machine().data.versionCounts.above("user", 1) > 0);
+  await shards.world.when("the recount has begun", () => shards.machine().data.versionCounts.above("user", 1) > 0);
   assert.deepEqual(shards.machine().data.versionCounts.uncounted, ["user"]);
   await Promise.all(["a", "z"].map((key) => shards.call(key, "put", [{ name: "Bo" }])));
   assert.deepEqual([shards.machine().data.indexesOf("user")[0]?.start, await count(shards, "name")], [start, 1_202]);
@@ -268,7 +268,7 @@ const ENTRIES = [
     ...{ type: "t", starts: [startOfIndex(3, 0)], step: { from: "", next: "" } },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, values: ["!why"] })),
   }),
-  censusEntry("t"),
+  recountEntry("t"),
 ];
 
 /** The last four entries, and the hash of the state. What is stored must stay readable: change these only with a new level. */

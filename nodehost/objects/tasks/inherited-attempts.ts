@@ -24,7 +24,7 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
     claims: batch.claims,
     reports: batch.reports.map((one) => ({
       ...one,
-      handedBackBy: one.handedBackBy && inheritedRunner(one.handedBackBy),
+      requeuedBy: one.requeuedBy && inheritedRunner(one.requeuedBy),
     })),
   });
   const operate = operateWith((call) => replica.peers.call(call, OWN_REQUEST));

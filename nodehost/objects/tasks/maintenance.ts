@@ -11,7 +11,7 @@ import { BackgroundJob } from "../run/background-job.js";
 import { mayRun, stops } from "../run/gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { censusEntry, sweepEntry } from "../state/data-changes.js";
+import { recountEntry, sweepEntry } from "../state/data-changes.js";
 import { IndexFiller } from "./index-filler.js";
 
 /** The staged rows of a collection are discarded when its last part is this old. */
@@ -53,7 +53,7 @@ export class Maintenance {
     const [uncounted] = data.versionCounts.uncounted;
     if (fill?.entry !== undefined) await commit(this.#replica, fill.entry);
     fill?.onDone?.();
-    if (uncounted !== undefined) await commit(this.#replica, censusEntry(uncounted));
+    if (uncounted !== undefined) await commit(this.#replica, recountEntry(uncounted));
     if (sweeps) await commit(this.#replica, sweepEntry(abandoned));
     if (fill !== undefined || uncounted !== undefined || sweeps) return 0;
     if (isFull) return FULL_POLL_MS;

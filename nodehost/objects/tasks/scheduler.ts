@@ -219,7 +219,7 @@ export class Scheduler {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
     const hasExpired =
-      expirer.has(task) || (hasDueTimers(machine, now) && expirer.holds(machine.find(task.type, task.key), now));
+      expirer.has(task) || (hasDueTimers(machine, now) && expirer.hasExpired(machine.find(task.type, task.key), now));
     if (!hasExpired) return waiting.joins(task);
     if (stops("expired", workOf(task))) {
       expirer.hurry(task);

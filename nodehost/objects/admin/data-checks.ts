@@ -17,8 +17,7 @@ import { newerReason, tooNew } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
 import { Mistake } from "../state/draft-part.js";
-import { valueOfRow, versionOfRow } from "../state/row-version.js";
-import { bytesOfRow, type Stored } from "../state/stored-object.js";
+import { bytesOfRow, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { type Ask, effectOf, isOfEffect, TaskKind } from "../state/task.js";
 import { type EffectTask, methodOf, type Task } from "../state/task-store.js";
 import { type Cause, Findings, type Place, type Problem } from "./findings.js";
@@ -40,7 +39,7 @@ const KINDS = {
   [TaskKind.Alarm]: "alarm",
 } as const;
 
-export class Trials {
+export class DataChecks {
   readonly findings = new Findings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
   /** Those of them for which a `migrate` was called. */

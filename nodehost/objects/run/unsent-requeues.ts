@@ -1,5 +1,5 @@
 /**
- * Keeps the attempts that a host has handed back while their shard had no quorum, as when all hosts are stopped at once.
+ * Keeps the attempts that a host has requeued while their shard had no quorum, as when all hosts are stopped at once.
  * The next start reports them. The file is only a hint: without it they count like those of a host that has died, and an
  * item changes nothing unless the shard still has exactly this attempt.
  *
@@ -14,14 +14,14 @@ import type { ShardId } from "../../../shared/types/ids.js";
 const FILE = "handed-back.json";
 const FILE_BYTES_MAX = 16 * 1024 * 1024;
 
-export type HandBack = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
+export type Requeue = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
 
-export class UnsentHandBacks {
+export class UnsentRequeues {
   readonly #files: Files;
   readonly #path: string;
   readonly #logger: Logger;
   readonly #loaded: Promise<void>;
-  #items: readonly HandBack[] = [];
+  #items: readonly Requeue[] = [];
 
   constructor(files: Files, directory: string, logger: Logger) {
     this.#files = files;
@@ -30,16 +30,16 @@ export class UnsentHandBacks {
     this.#loaded = this.#load().catch(this.#warn);
   }
 
-  async of(shardId: ShardId): Promise<readonly HandBack[]> {
+  async of(shardId: ShardId): Promise<readonly Requeue[]> {
     await this.#loaded;
     return this.#items.filter(([id]) => id === shardId);
   }
 
-  add(items: readonly HandBack[]): void {
+  add(items: readonly Requeue[]): void {
     this.#items = this.#items.concat(items);
   }
 
-  forget(items: readonly HandBack[]): void {
+  forget(items: readonly Requeue[]): void {
     const sent = new Set(items);
     this.#items = this.#items.filter((item) => !sent.has(item));
   }
@@ -64,23 +64,23 @@ export class UnsentHandBacks {
     if (!(await this.#files.exists(this.#path))) return;
     const bytes = await readWhole(this.#files, this.#path);
     await this.#files.remove(this.#path);
-    this.add(readHandBacks(bytes));
+    this.add(readRequeues(bytes));
   }
 
   readonly #warn = (error: unknown): void => {
-    const text = "attempts of effects that a stop has handed back cannot be kept on disk, so they count as failed";
+    const text = "attempts of effects that a stop has requeued cannot be kept on disk, so they count as failed";
     this.#logger.warn({ file: this.#path, error: errorText(error) }, text);
   };
 }
 
 /** Throws a SyntaxError unless the bytes are such a file. */
-export function readHandBacks(bytes: Uint8Array): readonly HandBack[] {
+export function readRequeues(bytes: Uint8Array): readonly Requeue[] {
   const items: unknown = bytes.length > FILE_BYTES_MAX ? undefined : JSON.parse(Buffer.from(bytes).toString());
-  if (Array.isArray(items) && items.every(isHandBack)) return items;
+  if (Array.isArray(items) && items.every(isRequeue)) return items;
   throw new SyntaxError("the file is not a list of attempts");
 }
 
-function isHandBack(item: unknown): item is HandBack {
+function isRequeue(item: unknown): item is Requeue {
   if (!Array.isArray(item) || item.length !== 5 || typeof item[4] !== "string") return false;
   return item.slice(0, 4).every((number) => Number.isSafeInteger(number) && number > 0);
 }
