@@ -1,14 +1,15 @@
-/** Tests that the HTTP server returns pages only for its own host names. */
+/** Tests that the HTTP server returns pages only for its own host names, and what `/metrics` has. */
 import assert from "node:assert/strict";
 import { request } from "node:http";
 import { test } from "node:test";
-import { Registry } from "prom-client";
+import { register } from "prom-client";
 import { startHttpServer } from "./http-server.js";
+import { ProcessMetrics } from "./process-metrics.js";
 
 test("pages are refused for foreign Host names; health checks and metrics answer every name", async (t) => {
   const page = { status: 200, headers: {}, body: new Uint8Array(0) };
   const pages = async () => page;
-  const probes = { registry: new Registry(), notReady: () => "", onScrape: () => {} };
+  const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
   const server = await startHttpServer({ address: "127.0.0.1:0", pages, ...probes });
   t.after(() => server.close());
   const ask = (host: string, path: string): Promise<number> =>
@@ -30,7 +31,7 @@ test("pages are refused for foreign Host names; health checks and metrics answer
 });
 
 test("requests with the configured name are answered", async (t) => {
-  const probes = { registry: new Registry(), notReady: () => "", onScrape: () => {} };
+  const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
   const pages = async () => ({ status: 200, headers: {}, body: new Uint8Array(0) });
   const server = await startHttpServer({ address: "127.0.0.1:0", names: ["db1.example"], pages, ...probes });
   t.after(() => server.close());
@@ -44,4 +45,18 @@ test("requests with the configured name are answered", async (t) => {
       .end();
   });
   assert.equal(status, 200);
+});
+
+test("/metrics has the metrics of Node and of Drumline, and the global registry of prom-client has none", async (t) => {
+  const registry = new ProcessMetrics();
+  const onScrape = (): void => registry.gauge("drumline_a_ms", "A").set(250);
+  const server = await startHttpServer({ address: "127.0.0.1:0", registry, notReady: () => "", onScrape });
+  t.after(() => server.close());
+  const response = await fetch(`http://${server.address}/metrics`);
+  assert.equal(response.headers.get("content-type"), register.contentType);
+  const text = await response.text();
+  assert.match(text, /^nodejs_heap_size_used_bytes \d+$/m);
+  assert.match(text, /^# HELP drumline_a_ms A\n# TYPE drumline_a_ms gauge\ndrumline_a_ms 250$/m);
+  assert.match(text, /^drumline_a_seconds 0\.25$/m);
+  assert.equal(await register.metrics(), "\n");
 });

@@ -3,16 +3,18 @@
  * HTTP, so it must not return any secrets.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import type { Registry } from "prom-client";
 import type { Page } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
 import { type HttpServer, isOwnName, listen } from "../../shared/access/http.js";
 import { errorText } from "../../shared/errors.js";
+import type { ProcessMetrics } from "./process-metrics.js";
+
+const PROMETHEUS_TEXT = "text/plain; version=0.0.4; charset=utf-8";
 
 export interface HttpOptions {
   /** `host:port`; port 0 = any free port. */
   readonly address: string;
-  readonly registry: Registry;
+  readonly registry: Pick<ProcessMetrics, "scrape">;
   /** Why the process is not ready; empty = it is ready. */
   readonly notReady: () => string;
   /** Called before metrics are read, to update gauges. */
@@ -36,7 +38,7 @@ export interface Life {
 export interface ProcessHttp {
   /** Undefined: no HTTP server. */
   readonly address: string | undefined;
-  readonly registry: Registry;
+  readonly registry: Pick<ProcessMetrics, "scrape">;
   /** Further reasons why the process is not ready; empty = none. */
   readonly notReady?: () => string;
   /** The reason why the process is still starting; empty if there is no particular one. */
@@ -88,8 +90,7 @@ async function answer(options: HttpOptions, request: IncomingMessage, response: 
     }
     case "/metrics": {
       options.onScrape();
-      const text = await options.registry.metrics();
-      return send(response, 200, text, options.registry.contentType);
+      return send(response, 200, await options.registry.scrape(), PROMETHEUS_TEXT);
     }
     default: {
       const asked = request.headers.host ?? "";

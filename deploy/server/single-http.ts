@@ -2,16 +2,15 @@
  * The HTTP port of a deployment in one process: health checks, the dashboard, and the metrics of master and host. It is
  * loaded only if the port is opened.
  */
-import { collectDefaultMetrics } from "prom-client";
 import type { AdminService } from "../../master/api/index.js";
 import { createDashboard } from "../../master/dashboard/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import type { HttpServer } from "../../shared/access/http.js";
 import type { Env } from "../../shared/env/env.js";
-import { createPromMetrics, createRegistry } from "../../shared/env/prom-metrics.js";
 import { startHttpServer } from "./http-server.js";
 import { updateMasterMetrics } from "./master-metrics.js";
+import { ProcessMetrics } from "./process-metrics.js";
 import type { Port } from "./settings.js";
 
 /** The parts that have started so far. */
@@ -25,9 +24,8 @@ export interface Started {
 
 /** Resolves to the server, and to an environment whose metrics it serves. */
 export async function startSingleHttp(port: Port, plain: Env, started: Started): Promise<[HttpServer, Env]> {
-  const registry = createRegistry();
-  collectDefaultMetrics({ register: registry });
-  const env = { ...plain, metrics: createPromMetrics(registry) };
+  const registry = new ProcessMetrics();
+  const env = { ...plain, metrics: registry };
   const server = await startHttpServer({
     address: port.listen,
     names: [port.address],

@@ -1,10 +1,13 @@
 /**
- * Metrics in memory, rendered as Prometheus text. Cheap enough for hot paths. Requesting the same name again returns
- * the same metric.
+ * The registry of metrics: values in memory, rendered as Prometheus text. Cheap enough for hot paths, and loads no
+ * package. Requesting the same name again returns the same metric.
  */
 import { AssertionError } from "../assert.js";
 import type { Counter, Gauge, Histogram, MetricFamily, MetricLabels, Metrics } from "./env.js";
-import { BUCKETS, MS_PER_SECOND, secondsName } from "./metric-units.js";
+
+/** Upper bounds in the unit of the metric: milliseconds, unless its name says otherwise. */
+const BUCKETS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000];
+export const MS_PER_SECOND = 1_000;
 
 interface Kept {
   readonly kind: "counter" | "gauge" | "histogram";
@@ -107,11 +110,19 @@ export class TextMetrics implements Metrics {
   }
 }
 
+/**
+ * Prometheus expects durations in seconds. So each metric in milliseconds has a copy in seconds, calculated when it is
+ * read. Returns the copy's name; undefined for other metrics.
+ */
+function secondsName(name: string): string | undefined {
+  return name.endsWith("_ms") ? `${name.slice(0, -"_ms".length)}_seconds` : undefined;
+}
+
 function labelText(labels: MetricLabels): string {
   // Prometheus knows only these three escapes.
   const escaped = (value: string): string => value.replace(/["\\]/g, "\\$&").replaceAll("\n", "\\n");
   const pairs = Object.entries(labels).map(([key, value]) => `${key}="${escaped(String(value))}"`);
-  return `{${pairs.join(",")}}`;
+  return pairs.length === 0 ? "" : `{${pairs.join(",")}}`;
 }
 
 function block(name: string, { kind, help, lines }: Kept, unit: number): string {

@@ -10,7 +10,6 @@ import { look } from "../../master/api/dashboard/dashboard-queries.js";
 import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
 import type { ObservationImage } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
-import { createRegistry } from "../../shared/env/prom-metrics.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { bigDeployment, hostIdOf } from "../kit/big-deployment.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
@@ -45,7 +44,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
       return json.replaceAll("name-7", JSON.stringify(MARKUP).slice(1, -1));
     };
     const pages = createDashboard({ env, ask });
-    const probes = { registry: createRegistry(), notReady: () => "", onScrape: () => {} };
+    const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     server = await startHttpServer({ address: "127.0.0.1:0", pages, ...probes });
     browser = await openBrowser();
     page = await browser.newPage({ viewport: { width: 390, height: 800 } });
@@ -157,7 +156,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   it("counts down to the replacement of a silent host", async () => {
     const silent = bigDeployment({ hosts: 5, shards: 4, silent: 1, zones: 1, silentForMs: 3_500 });
     const ask = (question: string): Promise<string> => look({ ...silent, timers: env.timers, about: ABOUT }, question);
-    const probes = { registry: createRegistry(), notReady: () => "", onScrape: () => {} };
+    const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     const other = await startHttpServer({ address: "127.0.0.1:0", pages: createDashboard({ env, ask }), ...probes });
     try {
       await page.goto(`http://${other.address}/`);
@@ -173,7 +172,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     const masters = (): MasterPage[] =>
       others.map(({ address }, i) => ({ raftAddress: `m:${i + 1}`, origin: `http://${address}` }));
     const ask = (question: string): Promise<string> => look({ ...small, timers: env.timers, about: ABOUT }, question);
-    const probes = { registry: createRegistry(), notReady: () => "", onScrape: () => {} };
+    const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     for (const _ of [1, 2, 3]) {
       const pages = createDashboard({ env, ask, masters });
       others.push(await startHttpServer({ address: "127.0.0.1:0", pages, ...probes }));

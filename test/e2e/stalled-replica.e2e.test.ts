@@ -8,7 +8,6 @@ import { createDashboard } from "../../master/dashboard/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import type { App, ConcurrentStateMachine } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
-import { createRegistry } from "../../shared/env/prom-metrics.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { Deployment } from "../kit/deployment.js";
@@ -61,7 +60,7 @@ test("a hanging leader is named, its clients are served, and it is replaced", {
   assert.match(output.lines.join("\n"), new RegExp(`shard 1: replica \\d+ on ${hostId} is stalled at entr`));
 
   const ask = async (question: string) => await d.masters.get(1)?.api.look(question);
-  const probes = { registry: createRegistry(), notReady: () => "", onScrape: () => {} };
+  const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
   const pages = createDashboard({ env: createRealEnv(), ask });
   const server = await startHttpServer({ address: "127.0.0.1:0", pages, ...probes });
   t.after(() => server.close());

@@ -54,7 +54,7 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: "shared/env/",
     may: [...PURE, "shared/patches/empty-context.ts"],
-    packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"],
+    packages: [...NODE, "@node-rs/crc32", "pino"],
   },
   { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
@@ -224,7 +224,7 @@ export const LAYERS: readonly Layer[] = [
     // Runs the servers.
     folder: "deploy/cli/process/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
-    packages: [...NODE, ...PROTOBUF, ...GRPC, "prom-client", "esbuild"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild"],
   },
   {
     // Locks its directory as a host does.
@@ -241,7 +241,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
   ws: /^shared\/web\/gateway\/(connection|gate)\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
-  "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
+  "prom-client": /^deploy\/server\/process-metrics\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
 };
 

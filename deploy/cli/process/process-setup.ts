@@ -1,21 +1,19 @@
 /** Common setup of master and NodeHost processes: environment, metrics, bus. */
 import { readFileSync } from "node:fs";
-import { collectDefaultMetrics, type Registry } from "prom-client";
 import { type Bus, createNatsBus, type NatsBusOptions } from "../../../shared/bus/index.js";
 import { hostPortText, isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
 import { decodeText } from "../../../shared/codec/input-text.js";
 import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
-import { createPromMetrics, createRegistry } from "../../../shared/env/prom-metrics.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
 
 /** Environment and metrics of a long-running process. `logFields` are added to every line of its log. */
 export function processEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
-  const registry = createRegistry();
-  collectDefaultMetrics({ register: registry });
+  const registry = new ProcessMetrics();
   const logger = loggerOf(output, settings.logLevel).child(logFields);
   const open = openAddresses(settings);
   if (open.length > 0) {
@@ -23,12 +21,12 @@ export function processEnv(output: Output, settings: MasterConfig | NodeHostConf
       "whoever reaches these addresses may do everything: there are no certificates (tlsCa, tlsCert, tlsKey)";
     logger.warn({ addresses: open.join(" ") }, what);
   }
-  return { env: createRealEnv({ logger, metrics: createPromMetrics(registry) }), registry };
+  return { env: createRealEnv({ logger, metrics: registry }), registry };
 }
 
 export interface ProcessEnv {
   readonly env: Env;
-  readonly registry: Registry;
+  readonly registry: ProcessMetrics;
 }
 
 /** Addresses for Raft and gRPC that other machines can reach although no certificates are configured. */

@@ -1,7 +1,6 @@
 /** What a host counts and measures of its objects, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createPromMetrics, createRegistry } from "../../../shared/env/prom-metrics.js";
 import { TextMetrics } from "../../../shared/env/text-metrics.js";
 import { OBJECT_ROWS_MAX, OTHER } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -116,7 +115,7 @@ test("reports cover the last minute, and metrics all time; runs wait until their
   assert.deepEqual(meter.measure().runs, []);
 });
 
-test("labels are bounded, hold no keys, and are escaped alike by both kinds of metrics", async () => {
+test("labels are bounded, hold no keys, and are escaped", () => {
   const runs = new MethodCounters(true);
   const meter = meterOf(
     () => 0,
@@ -126,12 +125,9 @@ test("labels are bounded, hold no keys, and are escaped alike by both kinds of m
     runs.count({ type: "job", name: `a"\\\n\tü${i}` }, "secret", AnswerKind.Failed, 1e9);
   const measurement = meter.measure();
   assert.equal(measurement.runs.length, OBJECT_ROWS_MAX + 1);
-  const [text, registry] = [new TextMetrics(), createRegistry()];
-  for (const metrics of [text, createPromMetrics(registry)])
-    for (const family of objectMetrics(measurement)) metrics.family?.(family);
-  const linesOf = (all: string): string[] => all.split("\n").filter(Boolean).sort();
-  const lines = linesOf(text.render());
-  assert.deepEqual(linesOf(await registry.metrics()), lines);
+  const text = new TextMetrics();
+  for (const family of objectMetrics(measurement)) text.family(family);
+  const lines = text.render().split("\n");
   assert.ok(lines.includes(`drumline_object_runs_total{keyspace="main",type="${OTHER}",method="",outcome="failed"} 3`));
   assert.ok(
     lines.includes(

@@ -4,7 +4,7 @@
  * Invariant: labels hold names of keyspaces, types and methods, never keys.
  */
 import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/env/env.js";
-import { MS_PER_SECOND } from "../../../shared/env/metric-units.js";
+import { MS_PER_SECOND } from "../../../shared/env/text-metrics.js";
 import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import type { TimedRuns } from "../run/method-counters.js";
 import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
