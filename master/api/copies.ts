@@ -1,5 +1,5 @@
 /**
- * Calls for copies from a backup (master/db/copies.ts). The caller has the backup, and sends each shard to the host
+ * Calls for copies from a backup (master/db/state/copies.ts). The caller has the backup, and sends each shard to the host
  * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
  */
 

@@ -10,17 +10,24 @@ import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./backups.js";
-import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./copies.js";
-import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand, LIFE_READERS, type LifeCommand, writeLifeCommand } from "./life-commands.js";
-import { type MasterReplacement, readReplacement, writeReplacement } from "./master-replacement.js";
 import {
   isOperatorCommand,
   OPERATOR_READERS,
   type OperatorCommand,
   writeOperatorCommand,
 } from "./operator-commands.js";
+import {
+  isRecoveryCommand,
+  RECOVERY_READERS,
+  type RecoveryCommand,
+  writeRecoveryCommand,
+} from "./recovery-commands.js";
+import { isScrubCommand, SCRUB_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
+import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./state/backups.js";
+import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./state/copies.js";
+import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./state/keyspaces.js";
+import { type MasterReplacement, readReplacement, writeReplacement } from "./state/master-replacement.js";
 import {
   type RecordVersion,
   readDefaults,
@@ -44,15 +51,8 @@ import {
   writeSeverity,
   writeSpec,
   writeStep,
-} from "./records.js";
-import {
-  isRecoveryCommand,
-  RECOVERY_READERS,
-  type RecoveryCommand,
-  writeRecoveryCommand,
-} from "./recovery-commands.js";
-import { isScrubCommand, SCRUB_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
-import { isSplitCommand, SPLIT_READERS, type SplitCommand, writeSplitCommand } from "./splits.js";
+} from "./state/records.js";
+import { isSplitCommand, SPLIT_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
 import type {
   HostFacts,
   MasterLimits,
@@ -63,7 +63,7 @@ import type {
   Severity,
   ShardDefaults,
   ShardSpec,
-} from "./types.js";
+} from "./state/types.js";
 
 export const COMMAND_VERSION = 2;
 

@@ -3,13 +3,13 @@
  * same events.
  */
 import type { Command } from "./commands.js";
-import { type CopyCommand, isCopyCommand } from "./copies.js";
-import { isKeyspaceCommand, type KeyspaceCommand } from "./keyspaces.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
-import type { SplitCommand } from "./splits.js";
-import type { MasterState } from "./state.js";
-import type { HostRecord, Operation, Severity } from "./types.js";
+import { type CopyCommand, isCopyCommand } from "./state/copies.js";
+import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
+import type { SplitCommand } from "./state/splits.js";
+import type { MasterState } from "./state/state.js";
+import type { HostRecord, Operation, Severity } from "./state/types.js";
 
 export interface NewEvent {
   readonly severity: Severity;

@@ -1,15 +1,20 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
+
+export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
+export type { RecoverEntry } from "./life-commands.js";
+export { MasterDb } from "./machine.js";
+export type { AdoptEntry } from "./recovery-commands.js";
+export { type CommandResult, decodeResult, encodeResult } from "./result.js";
 export {
   applyBackupCommand,
   type BackupHistory,
   type BackupRecord,
   type BackupScheduleRecord,
   NO_BACKUPS,
-} from "./backups.js";
-export { isReplicaId, specProblem } from "./check.js";
-export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
-export { copyStateOf, isRestoring, restoringKey } from "./copies.js";
-export { defaultAfterCreation, defaultAfterDeletion, defaultKeyspaceOf } from "./default-keyspace.js";
+} from "./state/backups.js";
+export { isReplicaId, specProblem } from "./state/check.js";
+export { copyStateOf, isRestoring, restoringKey } from "./state/copies.js";
+export { defaultAfterCreation, defaultAfterDeletion, defaultKeyspaceOf } from "./state/default-keyspace.js";
 export {
   areFirstSlots,
   growthOf,
@@ -17,13 +22,9 @@ export {
   type KeyspaceRecord,
   slotsByShard,
   slotsOf,
-} from "./keyspaces.js";
-export type { RecoverEntry } from "./life-commands.js";
-export { MasterDb } from "./machine.js";
-export type { MasterReplacement } from "./master-replacement.js";
-export type { AdoptEntry } from "./recovery-commands.js";
-export { type CommandResult, decodeResult, encodeResult } from "./result.js";
-export { encodeSnapshot, SnapshotDecoder, stateHash } from "./snapshot.js";
+} from "./state/keyspaces.js";
+export type { MasterReplacement } from "./state/master-replacement.js";
+export { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
 export {
   boundsOfSplit,
   type Growth,
@@ -34,11 +35,11 @@ export {
   type SlotBounds,
   type SplitChild,
   type SplitRecord,
-} from "./splits.js";
-export { MasterState, type MasterView, membersOfShard, placesOf } from "./state.js";
-export { checkSupported, supports } from "./supports.js";
-export { changedKeys, compareInTable, type ReadonlyTable } from "./table.js";
-export * from "./types.js";
+} from "./state/splits.js";
+export { MasterState, type MasterView, membersOfShard, placesOf } from "./state/state.js";
+export { checkSupported, supports } from "./state/supports.js";
+export { changedKeys, compareInTable, type ReadonlyTable } from "./state/table.js";
+export * from "./state/types.js";
 export { applyBytes, applyCommand } from "./update.js";
 export { targetOf } from "./update-operations.js";
 export { compareMembership, sameSpec } from "./update-shards.js";

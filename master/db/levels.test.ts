@@ -10,9 +10,9 @@ import { FEATURE_LEVEL, FEATURES, versionOfLevel } from "../../shared/types/feat
 import { read } from "../../test/tidy/scan.js";
 import { type Command, encodeCommand } from "./commands.js";
 import { MasterDb } from "./machine.js";
-import { CHUNK_BYTES_MAX, encodeSnapshot, SNAPSHOT_VERSION } from "./snapshot.js";
-import { MasterState } from "./state.js";
-import { checkSupported, supports } from "./supports.js";
+import { CHUNK_BYTES_MAX, encodeSnapshot, SNAPSHOT_VERSION } from "./state/snapshot.js";
+import { MasterState } from "./state/state.js";
+import { checkSupported, supports } from "./state/supports.js";
 
 const SIGNAL = new AbortController().signal;
 const ENTRIES = [

@@ -4,8 +4,8 @@
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
-import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
-import type { ReplicaPlace, ShardSpec } from "./types.js";
+import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./state/records.js";
+import type { ReplicaPlace, ShardSpec } from "./state/types.js";
 
 /** A shard to recover from one replica. */
 export interface RecoverEntry {

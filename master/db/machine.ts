@@ -9,9 +9,9 @@ import { isOpError, OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { encodeResult, type MachineResult } from "./result.js";
-import { encodeSnapshot, SnapshotDecoder, stateHash } from "./snapshot.js";
-import { MasterState, type MasterView } from "./state.js";
-import type { ShardRecord } from "./types.js";
+import { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
+import { MasterState, type MasterView } from "./state/state.js";
+import type { ShardRecord } from "./state/types.js";
 import { applyBytes } from "./update.js";
 
 interface Entry {

@@ -4,7 +4,7 @@
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { readList, writeList } from "./records.js";
+import { readList, writeList } from "./state/records.js";
 
 export type OperatorCommand =
   /** Drains all of the hosts, or none. */

@@ -7,8 +7,8 @@ import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { readList, readSpec, writeList, writeSpec } from "./records.js";
-import type { ShardSpec } from "./types.js";
+import { readList, readSpec, writeList, writeSpec } from "./state/records.js";
+import type { ShardSpec } from "./state/types.js";
 
 export interface AdoptEntry {
   readonly shardId: ShardId;

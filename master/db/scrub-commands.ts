@@ -1,7 +1,7 @@
 /** Commands for replicas whose state differs from that of their shard's majority. Applied by update-scrub.ts. */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { readList, writeList } from "./records.js";
+import { readList, writeList } from "./state/records.js";
 
 export type ScrubCommand =
   /** These replicas must not serve any more. They are stopped and replaced. */

@@ -1,10 +1,11 @@
 /** Applies the commands of copies (copies.ts). */
-import { isIdText, specProblem } from "./check.js";
-import { type CopyCommand, copyStateOf, isRestoring, restoringKey } from "./copies.js";
-import { rememberOnlyKeyspace } from "./default-keyspace.js";
-import { areFirstSlots, equalRanges, growthOf, KEYSPACE_SHARDS_MAX } from "./keyspaces.js";
+
 import { type CommandResult, ok, refused } from "./result.js";
-import type { MasterState } from "./state.js";
+import { isIdText, specProblem } from "./state/check.js";
+import { type CopyCommand, copyStateOf, isRestoring, restoringKey } from "./state/copies.js";
+import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
+import { areFirstSlots, equalRanges, growthOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
+import type { MasterState } from "./state/state.js";
 
 type Of<K extends CopyCommand["kind"]> = Extract<CopyCommand, { readonly kind: K }>;
 

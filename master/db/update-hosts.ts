@@ -1,10 +1,10 @@
 /** Applies commands to host records. */
 import type { HostId } from "../../shared/types/ids.js";
-import { isIdText } from "./check.js";
-import { LIST_ITEMS_MAX } from "./records.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import type { MasterState } from "./state.js";
-import type { HostFacts, HostRecord } from "./types.js";
+import { isIdText } from "./state/check.js";
+import { LIST_ITEMS_MAX } from "./state/records.js";
+import type { MasterState } from "./state/state.js";
+import type { HostFacts, HostRecord } from "./state/types.js";
 
 const PAST_DATA_SETS_MAX = 16;
 

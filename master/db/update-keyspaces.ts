@@ -6,8 +6,9 @@
  */
 import { SLOTS } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { specProblem } from "./check.js";
-import { rememberOnlyKeyspace } from "./default-keyspace.js";
+import { type CommandResult, ok, refused } from "./result.js";
+import { specProblem } from "./state/check.js";
+import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
 import {
   equalRanges,
   growthOf,
@@ -16,11 +17,10 @@ import {
   type KeyspaceRecord,
   type SlotRange,
   slotsOf,
-} from "./keyspaces.js";
-import { type CommandResult, ok, refused } from "./result.js";
-import { pruneSplits } from "./split-outcome.js";
-import { retiredShardsOf, retirementOf } from "./splits.js";
-import type { MasterState } from "./state.js";
+} from "./state/keyspaces.js";
+import { pruneSplits } from "./state/split-outcome.js";
+import { retiredShardsOf, retirementOf } from "./state/splits.js";
+import type { MasterState } from "./state/state.js";
 import { closed } from "./update-operations.js";
 import { createShard, sameSpec, tombstoneShard, updateSpec } from "./update-shards.js";
 

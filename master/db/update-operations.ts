@@ -2,13 +2,14 @@
  * Applies the commands that open, advance and finish operations. Each command names the step (and the attempt) for
  * which it was decided, so a late command of a former leader changes nothing (M2, D15).
  */
-import { clip } from "./check.js";
+
 import type { Command } from "./commands.js";
 import { NEW_REPLICA } from "./commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { abortSplit } from "./split-outcome.js";
-import type { MasterState } from "./state.js";
-import type { Operation, OperationNote, OperationStep, ReplicaPlace, ShardRecord } from "./types.js";
+import { clip } from "./state/check.js";
+import { abortSplit } from "./state/split-outcome.js";
+import type { MasterState } from "./state/state.js";
+import type { Operation, OperationNote, OperationStep, ReplicaPlace, ShardRecord } from "./state/types.js";
 
 type Open = Extract<Command, { readonly kind: "openOperation" }>;
 type Advance = Extract<Command, { readonly kind: "advanceOperation" }>;

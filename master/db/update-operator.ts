@@ -1,10 +1,10 @@
 /** Applies the commands of operators: drain, acknowledge, pause, cancel, hold. */
 import type { HostId } from "../../shared/types/ids.js";
-import { clip } from "./check.js";
 import type { OperatorCommand } from "./operator-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import type { MasterState } from "./state.js";
-import type { HostRecord } from "./types.js";
+import { clip } from "./state/check.js";
+import type { MasterState } from "./state/state.js";
+import type { HostRecord } from "./state/types.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { closed, targetOf } from "./update-operations.js";
 

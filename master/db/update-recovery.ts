@@ -4,11 +4,12 @@
  * Invariants: a shard id that any host reports is never assigned to another shard. A name belongs to at most one
  * existing shard. The confirmed lineage never decreases.
  */
-import { isReplicaId, specProblem } from "./check.js";
+
 import type { RecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import type { MasterState } from "./state.js";
-import type { ShardRecord } from "./types.js";
+import { isReplicaId, specProblem } from "./state/check.js";
+import type { MasterState } from "./state/state.js";
+import type { ShardRecord } from "./state/types.js";
 import { highestReplicaId } from "./update-shards.js";
 
 type AdoptShards = Extract<RecoveryCommand, { readonly kind: "adoptShards" }>;

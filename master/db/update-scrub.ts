@@ -6,13 +6,10 @@
  * shards per day are. If many shards differ at once, the app probably computes different hashes on different hosts, for
  * example during an upgrade, while the states are equal.
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { quorumSize, roleOf } from "../../shared/types/membership.js";
-import { readList, writeList } from "./records.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import type { ScrubCommand } from "./scrub-commands.js";
-import type { MasterState } from "./state.js";
-import type { Quarantine } from "./types.js";
+import type { MasterState } from "./state/state.js";
 
 const DAY_MS = 24 * 3_600_000;
 const PER_DAY_MAX = 8;
@@ -73,14 +70,4 @@ function forgetOld(state: MasterState, atMs: number): void {
     const stays = m !== undefined && replicaIds.some((replicaId) => roleOf(m, replicaId) !== undefined);
     if (!stays && atMs - sinceMs >= DAY_MS) state.quarantines.delete(shardId);
   }
-}
-
-export function writeQuarantine(w: ByteWriter, q: Quarantine): void {
-  w.u64(q.shardId);
-  writeList(w, q.replicaIds, (to, replicaId) => to.u64(replicaId));
-  w.u64(q.index).u64(q.atMs);
-}
-
-export function readQuarantine(r: ByteReader): Quarantine {
-  return { shardId: r.u64(), replicaIds: readList(r, (from) => from.u64()), index: r.u64(), atMs: r.u64() };
 }

@@ -8,13 +8,13 @@
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { isIdText, isReplicaId, specProblem } from "./check.js";
 import type { Command, ConfirmEntry } from "./commands.js";
-import { writeSpec } from "./records.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { endSplitOfDeleted } from "./split-outcome.js";
-import type { MasterState } from "./state.js";
-import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
+import { isIdText, isReplicaId, specProblem } from "./state/check.js";
+import { writeSpec } from "./state/records.js";
+import { endSplitOfDeleted } from "./state/split-outcome.js";
+import type { MasterState } from "./state/state.js";
+import type { ReplicaPlace, ShardRecord, ShardSpec } from "./state/types.js";
 import { closed, newOperation } from "./update-operations.js";
 
 type CreateShard = Extract<Command, { readonly kind: "createShard" }>;

@@ -4,10 +4,10 @@
  */
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { clip } from "./check.js";
-import { growthOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { publishSplit } from "./split-outcome.js";
+import { clip } from "./state/check.js";
+import { growthOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./state/keyspaces.js";
+import { publishSplit } from "./state/split-outcome.js";
 import {
   isSplitOpen,
   openSplits,
@@ -16,9 +16,9 @@ import {
   type SplitChild,
   type SplitCommand,
   type SplitRecord,
-} from "./splits.js";
-import type { MasterState } from "./state.js";
-import type { ShardRecord } from "./types.js";
+} from "./state/splits.js";
+import type { MasterState } from "./state/state.js";
+import type { ShardRecord } from "./state/types.js";
 import { closed, newOperation } from "./update-operations.js";
 
 type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind: K }>;

@@ -5,18 +5,18 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
-import { applyBackupCommand } from "./backups.js";
-import { clip, isReplicaId } from "./check.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
-import { isCopyCommand } from "./copies.js";
 import { before, eventOf, splitEvent } from "./events.js";
-import { isKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand } from "./life-commands.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
-import { isSplitCommand } from "./splits.js";
-import type { MasterState } from "./state.js";
+import { applyBackupCommand } from "./state/backups.js";
+import { clip, isReplicaId } from "./state/check.js";
+import { isCopyCommand } from "./state/copies.js";
+import { isKeyspaceCommand } from "./state/keyspaces.js";
+import { isSplitCommand } from "./state/splits.js";
+import type { MasterState } from "./state/state.js";
 import { applyCopyCommand } from "./update-copies.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";

@@ -179,6 +179,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
   { folder: "master/db/", may: PURE, packages: [] },
+  { folder: "master/db/state/", may: PURE, packages: [] },
   { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
   { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
   {

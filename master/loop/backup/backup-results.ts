@@ -1,5 +1,5 @@
 /**
- * Records the results of backups of all shards in shard 0 (master/db/backups.ts).
+ * Records the results of backups of all shards in shard 0 (master/db/state/backups.ts).
  *
  * Invariant: a result that shard 0 has not taken, below feature level 4 or for lack of a quorum, counts on this master
  * all the same, and is proposed again.

@@ -2,9 +2,9 @@
  * Encoding of the records in types.ts, for commands and snapshots. Readers have limits and throw only MalformedError.
  * Writers sort everything that has no defined order, so that equal states have equal bytes.
  */
-import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
-import type { ReplicaSettings } from "../../shared/types/control.js";
+import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
+import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
+import type { ReplicaSettings } from "../../../shared/types/control.js";
 import type {
   EventRecord,
   HostFacts,
@@ -14,6 +14,7 @@ import type {
   OperationKind,
   OperationState,
   OperationStep,
+  Quarantine,
   ReplicaPlace,
   Scheduler,
   Severity,
@@ -310,4 +311,14 @@ export function readLimits(r: ByteReader): MasterLimits {
     restartsPerHostMax: r.u64(),
     requestsPerHostMax: r.u64(),
   };
+}
+
+export function writeQuarantine(w: ByteWriter, q: Quarantine): void {
+  w.u64(q.shardId);
+  writeList(w, q.replicaIds, (to, replicaId) => to.u64(replicaId));
+  w.u64(q.index).u64(q.atMs);
+}
+
+export function readQuarantine(r: ByteReader): Quarantine {
+  return { shardId: r.u64(), replicaIds: readList(r, (from) => from.u64()), index: r.u64(), atMs: r.u64() };
 }

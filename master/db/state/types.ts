@@ -5,9 +5,9 @@
  * `…AtMs` and `…UntilMs` are wall-clock times in milliseconds, set by the proposer for people to read. Only
  * `maintenanceUntilMs`, `holdUntilMs`, and the age of quarantines and finished moves affect decisions.
  */
-import type { ReplicaSettings } from "../../shared/types/control.js";
-import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { Membership } from "../../shared/types/membership.js";
+import type { ReplicaSettings } from "../../../shared/types/control.js";
+import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
 
 /** Properties that a host reports. They are committed when they change. */
 export interface HostFacts {

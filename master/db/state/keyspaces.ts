@@ -5,10 +5,10 @@
  * Invariants: the ranges of a keyspace cover every slot once. A range whose shard is created keeps its bounds and this
  * shard, because the objects are there, until a split replaces it by two (splits.ts).
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
-import { firstSlotOf, SLOTS } from "../../shared/codec/slots.js";
-import type { ShardSlots } from "../../shared/types/control.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import { firstSlotOf, SLOTS } from "../../../shared/codec/slots.js";
+import type { ShardSlots } from "../../../shared/types/control.js";
+import type { ShardId } from "../../../shared/types/ids.js";
 import {
   type RecordVersion,
   readDefaults,

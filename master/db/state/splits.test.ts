@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { SLOTS } from "../../shared/codec/slots.js";
-import { confirm, membership, open, place, spec, withShard } from "../../test/kit/db/db-fixtures.js";
+import { SLOTS } from "../../../shared/codec/slots.js";
+import { confirm, membership, open, place, spec, withShard } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyBytes,
   areFirstSlots,
@@ -18,7 +18,7 @@ import {
   retirementOf,
   SnapshotDecoder,
   stateHash,
-} from "./index.js";
+} from "../index.js";
 
 const main = { ...spec, name: "main" };
 const AT = { reason: "test", atMs: 9 };

@@ -6,8 +6,8 @@
  * Invariants: a shard of a copy has no `create` operation, so it never starts empty. Its only initial member is written
  * once. Until `finishCopy` its client key names the source, so that a repeated restore finds its own shards.
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import type { ShardId } from "../../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import { type RecordVersion, readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
 import type { ReadonlyTable } from "./table.js";

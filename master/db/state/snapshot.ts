@@ -7,10 +7,10 @@
  * In every version the head begins with revision, deployment and feature level. So a master that cannot read a newer
  * snapshot can at least say which version it needs. Therefore a new snapshot version requires a new feature level.
  */
-import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { hex32 } from "../../shared/codec/mix.js";
-import { OpError } from "../../shared/errors.js";
-import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
+import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
+import { hex32 } from "../../../shared/codec/mix.js";
+import { OpError } from "../../../shared/errors.js";
+import { FEATURE_LEVEL, newerNeeded } from "../../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
 import { growthOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
 import { readReplacement, writeReplacement } from "./master-replacement.js";
@@ -20,6 +20,7 @@ import {
   readHost,
   readLimits,
   readOperation,
+  readQuarantine,
   readScheduler,
   readShard,
   writeDefaults,
@@ -27,13 +28,13 @@ import {
   writeHost,
   writeLimits,
   writeOperation,
+  writeQuarantine,
   writeScheduler,
   writeShard,
 } from "./records.js";
 import { readGrowth, readSplit, writeGrowth, writeSplit } from "./splits.js";
 import { MasterState, type MasterView } from "./state.js";
 import type { Operation } from "./types.js";
-import { readQuarantine, writeQuarantine } from "./update-scrub.js";
 
 export const SNAPSHOT_VERSION = 2;
 export const CHUNK_BYTES_MAX = 64 * 1024;

@@ -3,8 +3,8 @@
  * and a few kinds of settings, but each decoded record has its own copies, which would take most of a master's memory.
  * Sharing changes no value.
  */
-import type { ReplicaSettings } from "../../shared/types/control.js";
-import { type Membership, NO_MEMBERS } from "../../shared/types/membership.js";
+import type { ReplicaSettings } from "../../../shared/types/control.js";
+import { type Membership, NO_MEMBERS } from "../../../shared/types/membership.js";
 import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
 
 /**

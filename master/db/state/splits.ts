@@ -8,11 +8,11 @@
  * Invariants: the children have no shard records and no slots before the publication, and the parent has no slots
  * after it. A published split is never aborted. A keyspace has at most one split that is not done or undone.
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
-import type { ChildSlots } from "../../shared/types/control.js";
-import type { Index, ShardId } from "../../shared/types/ids.js";
-import type { Membership } from "../../shared/types/membership.js";
+import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
+import type { ChildSlots } from "../../../shared/types/control.js";
+import type { Index, ShardId } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
 import { readList, readPlace, readWord, writeList, writePlace } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaPlace, ShardRecord } from "./types.js";

@@ -1,8 +1,8 @@
 /** Tests keyspaces in shard 0: their ranges, their shards, and that they are part of snapshots. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SLOTS } from "../../shared/codec/slots.js";
-import { create, fresh, place, spec } from "../../test/kit/db/db-fixtures.js";
+import { SLOTS } from "../../../shared/codec/slots.js";
+import { create, fresh, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyBytes,
   applyCommand,
@@ -14,7 +14,7 @@ import {
   type MasterState,
   SnapshotDecoder,
   stateHash,
-} from "./index.js";
+} from "../index.js";
 
 const accounts = { ...spec, name: "accounts" };
 const places = [place(1), place(2), place(3)];

@@ -5,8 +5,8 @@
  * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose refuses it below that
  * level. Code that has an alternative, or wants to explain the refusal, calls `supports` first.
  */
-import { OpError } from "../../shared/errors.js";
-import { FEATURES, type Feature, versionOfLevel } from "../../shared/types/features.js";
+import { OpError } from "../../../shared/errors.js";
+import { FEATURES, type Feature, versionOfLevel } from "../../../shared/types/features.js";
 import type { MasterView } from "./state.js";
 
 type Levelled = Pick<MasterView, "featureLevel">;

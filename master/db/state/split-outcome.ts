@@ -1,5 +1,5 @@
 /** The two outcomes of a split that is being prepared, which both give its children shard records, and its end. */
-import type { ShardId } from "../../shared/types/ids.js";
+import type { ShardId } from "../../../shared/types/ids.js";
 import { growthOf } from "./keyspaces.js";
 import { retirementOf, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";

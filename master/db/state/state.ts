@@ -6,9 +6,9 @@
  * (clientKeys, names, placedCounts, tombstones) are derived from the records. A restore rebuilds them, so snapshots do
  * not contain them.
  */
-import { LIMITS } from "../../shared/limits.js";
-import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { membersOf } from "../../shared/types/membership.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import { membersOf } from "../../../shared/types/membership.js";
 import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";

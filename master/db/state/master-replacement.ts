@@ -3,8 +3,8 @@
  * (master/loop/members/empty-masters.ts). Between the removal of the old member and the addition of the new one, only this
  * record tells the next leader that the address is wanted.
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
-import type { ReplicaId } from "../../shared/types/ids.js";
+import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import type { ReplicaId } from "../../../shared/types/ids.js";
 
 export interface MasterReplacement {
   readonly raftAddress: string;

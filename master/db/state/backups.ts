@@ -4,7 +4,7 @@
  *
  * Invariant: a former leader that ends its backup late does not hide the result of a later one.
  */
-import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
+import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { clip } from "./check.js";
 
 export interface BackupRecord {

@@ -1,7 +1,7 @@
 /** Tests which keyspace the masters give to clients that name none. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { confirm, fresh, membership, place, spec } from "../../test/kit/db/db-fixtures.js";
+import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyBytes,
   type Command,
@@ -11,7 +11,7 @@ import {
   encodeCommand,
   encodeSnapshot,
   SnapshotDecoder,
-} from "./index.js";
+} from "../index.js";
 
 const AUDIT = { reason: "", atMs: 5 };
 

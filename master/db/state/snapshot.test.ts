@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { create, facts, open, spec, withShard } from "../../test/kit/db/db-fixtures.js";
-import { CREATE_V1 } from "../../test/kit/db/db-golden-v1.js";
+import { create, facts, open, spec, withShard } from "../../../test/kit/db/db-fixtures.js";
+import { CREATE_V1 } from "../../../test/kit/db/db-golden-v1.js";
 import {
   applyCommand,
   type Command,
@@ -14,7 +14,7 @@ import {
   MasterDb,
   SnapshotDecoder,
   stateHash,
-} from "./index.js";
+} from "../index.js";
 import { Table } from "./table.js";
 
 test("a view does not change while commands are applied; its snapshot has the state of that moment", () => {

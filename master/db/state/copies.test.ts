@@ -1,7 +1,7 @@
 /** Tests copies from a backup in shard 0. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { confirm, fresh, membership, place, spec } from "../../test/kit/db/db-fixtures.js";
+import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
   applyBytes,
   type Command,
@@ -11,7 +11,7 @@ import {
   encodeSnapshot,
   type MasterState,
   SnapshotDecoder,
-} from "./index.js";
+} from "../index.js";
 
 const AUDIT = { reason: "why", atMs: 5 };
 const CREATE = {
