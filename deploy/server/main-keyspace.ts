@@ -216,3 +216,30 @@ async function until(
     await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
   }
 }
+
+interface ObjectShard {
+  newerObjects?(): readonly (readonly [type: string, count: number])[];
+}
+
+/**
+ * Returns a warning for each type with objects that this process must refuse, because a newer version of the application
+ * wrote them. Call it when the shards answer.
+ */
+export function newerObjectWarnings({ master, host }: Starting): string[] {
+  const shardIds = new Set<ShardId>(
+    master.store
+      .view()
+      .keyspaces.get(MAIN)
+      ?.ranges.map(({ shardId }) => shardId),
+  );
+  const counts = new Map<string, number>();
+  for (const shardId of shardIds) {
+    const shard: ObjectShard = Object(shardId === 0 ? undefined : host.machineOf(shardId));
+    for (const [type, count] of shard.newerObjects?.() ?? []) counts.set(type, (counts.get(type) ?? 0) + count);
+  }
+  return [...counts].map(([type, count]) => {
+    const ways =
+      "deploy that version again, or release this code with a higher version and a migrate that converts back";
+    return `a newer version of ${type} has changed ${count} of its objects, whose calls are refused: ${ways}`;
+  });
+}

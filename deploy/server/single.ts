@@ -25,13 +25,13 @@ import { openHost, openObjectsPort } from "./host.js";
 import {
   ensureMain,
   faultOf,
+  newerObjectWarnings,
   untilHostKnown,
   untilMainAnswers,
   untilMasterLeads,
   whyIncomplete,
 } from "./main-keyspace.js";
 import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
-import { newerObjectWarnings } from "./newer-objects.js";
 import { noNetwork } from "./no-network.js";
 import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
 import type { Started } from "./single-http.js";

@@ -38,8 +38,7 @@ import { SpareMasters } from "./members/spare-masters.js";
 import { Store } from "./members/store.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
-import { Scrubber, type StateSource } from "./scrub.js";
-import { hostStates } from "./scrub-source.js";
+import { hostStates, Scrubber, type StateSource } from "./scrub.js";
 import { type AskHost, askOverApi, SilentHosts } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 

@@ -7,11 +7,16 @@
  * The load is limited: two shards at a time, and after each check a pause of the same length. A run ends with the
  * leadership in which it started.
  */
+
+import type { ClientAccess } from "../../shared/access/index.js";
+import { HostClient } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command, MasterView, ShardRecord } from "../db/index.js";
 import { judge, type PlanView, type StateAnswer, type Verdict } from "../plan/index.js";
+
+const CALL_MS = 5_000;
 
 /** Calls to hosts, by API address. Rejects with OpError. */
 export interface StateSource {
@@ -272,4 +277,20 @@ function dataMembers({ confirmed }: ShardRecord): Member[] {
 function apiOf({ db, detector }: PlanView, hostId: HostId): string | undefined {
   const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
   return apiAddress === "" || detector.hosts.get(hostId)?.fresh !== true ? undefined : apiAddress;
+}
+
+/** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
+export function hostStates(access: ClientAccess): StateSource {
+  const call = async <T>(apiAddress: string, ask: (client: HostClient) => Promise<T>): Promise<T> => {
+    const client = new HostClient(apiAddress, access);
+    try {
+      return await ask(client);
+    } finally {
+      client.close();
+    }
+  };
+  return {
+    mark: (apiAddress, shardId) => call(apiAddress, (c) => c.markState(shardId, { timeoutMs: CALL_MS })),
+    stateAt: (apiAddress, shardId, index) => call(apiAddress, (c) => c.stateAt(shardId, index, { timeoutMs: CALL_MS })),
+  };
 }

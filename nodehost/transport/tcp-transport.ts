@@ -273,3 +273,11 @@ function listen(server: Server, address: HostPort, onLaterError: (error: Error) 
     });
   });
 }
+
+/** Creates the network of a host. */
+export type TransportFactory = (setup: TransportSetup) => Transport;
+
+/** Information about the host for its transport. */
+export interface TransportSetup extends Omit<TcpTransportOptions, "limits"> {
+  readonly hostId: HostId;
+}

@@ -15,7 +15,7 @@ import type { MasterClientFactory } from "../../nodehost/api/imaster-client.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { type NodeHostOptions, noOpSession, readIdentity } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import type { TransportFactory } from "../../nodehost/transport/factory.js";
+import type { TransportFactory } from "../../nodehost/transport/tcp-transport.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";

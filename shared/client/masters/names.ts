@@ -1,8 +1,10 @@
 /**
  * Resolves the names of shards and hosts that people type. The commands and the client share it, so that a name means
- * the same everywhere. Errors for empty, unknown and ambiguous names say how to find the right one.
+ * the same everywhere. Errors for empty, unknown and ambiguous names say how to find the right one. Also names the person
+ * who calls.
  */
 
+import { hostname, userInfo } from "node:os";
 import { invalid, mismatch } from "../../codec/arguments.js";
 import { OpError } from "../../errors.js";
 import { MASTER_SERVICE, type Method } from "../../wire/index.js";
@@ -48,4 +50,18 @@ export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<str
     const what = `host is ${JSON.stringify(word)}, which matches ${all}: use a longer prefix of its id`;
     throw invalid(what);
   });
+}
+
+/** Who makes a change, such as "ann@ops1", for the masters' history. The masters do not verify it. */
+export function callerName(): string {
+  return `${userName()}@${hostname()}`;
+}
+
+function userName(): string {
+  try {
+    return userInfo().username;
+  } catch {
+    // The user id has no name, as in many containers.
+    return `uid ${process.getuid?.() ?? "?"}`;
+  }
 }

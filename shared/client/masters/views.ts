@@ -1,7 +1,8 @@
-/** Replies of the masters as plain objects without optional fields. `--json` prints the same objects. */
+/** Replies of the masters as plain objects without optional fields. `--json` prints them, and a planner gets them. */
 import type { drumline } from "#gen/drumline.js";
 import { copyLeftMs } from "../../codec/size-text.js";
 import type { CopyProgress } from "../../types/control.js";
+import type { ShardPlacement } from "../../types/placement.js";
 
 /** A member of a shard, as the masters see it. */
 export interface ManagedReplica {
@@ -309,3 +310,17 @@ export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKe
     })),
   };
 }
+
+/** The deployment as a planner sees it. */
+export interface PlannerInput {
+  /** All hosts, also those that are down. */
+  readonly hosts: readonly ManagedHost[];
+  /** The shards with the rule `balance=planner`. */
+  readonly shards: readonly ManagedShard[];
+}
+
+/**
+ * The export `plan` of a planner module. The leading master calls it every few seconds, in a separate process, and
+ * takes the safe steps towards its latest answer. A shard that the answer omits stays where it is.
+ */
+export type Planner = (input: PlannerInput) => readonly ShardPlacement[] | Promise<readonly ShardPlacement[]>;
