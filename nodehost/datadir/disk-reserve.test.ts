@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
 import type { ReserveState } from "../../shared/types/disk-state.js";
+import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { ManualEnv } from "../testkit/logdb/support.js";
 import { DiskReserve, startOnReserve } from "./disk-reserve.js";
 import { writeDurably } from "./host-dir.js";
 

@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
 import { SimCheckpointDisk } from "../../test/kit/logdb/sim-checkpoint.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
 import { logDbSuite } from "../testkit/logdb/suite.js";
-import { ManualEnv } from "../testkit/logdb/support.js";
 import { lmdbCheckpointFactory } from "./lmdb-checkpoint.js";
 import { openWalLogDb } from "./wal-open.js";
 

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { ManualEnv, settle } from "../testkit/logdb/support.js";
+import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
+import { settle } from "../testkit/logdb/support.js";
 import { Watch } from "./wal-watch.js";
 
 const DEADLINE_MS = 10_000;

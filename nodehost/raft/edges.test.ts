@@ -1,13 +1,15 @@
 /** Limits and rare cases of the core: full queues, unusual log readers, late and repeated calls. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder, EntryBlock, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
+import { describeMessage } from "../../test/kit/raft/describe.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { heartbeatOf, netOfDisks, replicateOf, voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 import { BUSY_BYTES_MAX, NOTICES_MAX, SNAPSHOT_WAIT_TIMEOUTS, WAITING_MESSAGES_MAX } from "./constants.js";
-import { describeMessage } from "./describe.js";
 
 function led(config = {}): Net {
   const net = new Net({ voters: [1, 2, 3], config });
@@ -42,7 +44,7 @@ test("with too many unapplied bytes in memory, followers accept no entries and l
   assert.equal(raft.last, 2);
   assert.ok(!net.sent.slice(sent).some((m) => m.type === MessageType.ReplicateResp && m.index === 3));
   net.deliver(replicateOf([2, 1, 9], [2, 9], []));
-  assert.equal(raft.inspect().verified, 2, "messages without entries are heeded");
+  assert.equal(inspect(raft).verified, 2, "messages without entries are heeded");
   net.nowMs += 3 * T;
   raft.campaign(net.nowMs);
   net.run();
@@ -114,7 +116,7 @@ test("messages that wait for a slow disk are bounded; a dropped proposal is repo
   for (let i = 0; i < WAITING_MESSAGES_MAX; i++) net.deliver(heartbeatOf([3, 2, term + 1]));
   net.propose(2, "a");
   net.step(node);
-  assert.equal(node.raft.inspect().waitingMessages, WAITING_MESSAGES_MAX);
+  assert.equal(inspect(node.raft).waitingMessages, WAITING_MESSAGES_MAX);
   assert.deepEqual(
     node.dropped.map((d) => d.reason),
     ["busy"],
@@ -133,10 +135,10 @@ test("removal notices reach more removed members than are remembered", () => {
 test("the end of a write may be reported twice", () => {
   const net = led();
   const { raft } = net.node(1);
-  const before = raft.inspect();
+  const before = inspect(raft);
   raft.persisted(1);
   raft.persisted(10_000);
-  assert.deepEqual(raft.inspect(), before);
+  assert.deepEqual(inspect(raft), before);
 });
 
 test("two leaders of one term contradict each other: the second one is ignored", () => {
@@ -147,7 +149,7 @@ test("two leaders of one term contradict each other: the second one is ignored",
   const snapshot = { shardId: SHARD, replicaId: 3, ...place };
   net.deliver({ type: MessageType.InstallSnapshot, shardId: SHARD, from: 3, to: 1, term: 9, lineage: 0, snapshot });
   const { leaderId, last } = net.node(1).raft;
-  assert.deepEqual([leaderId, last, net.node(1).raft.inspect().counters.contradictory], [2, 1, 3]);
+  assert.deepEqual([leaderId, last, inspect(net.node(1).raft).counters.contradictory], [2, 1, 3]);
 });
 
 test("a leader does not count replies of non-members", () => {
@@ -170,7 +172,7 @@ test("an entry with a lower term than the previous one contradicts its leader", 
   const net = netOfDisks([1, 2, 3].map(() => ({ terms: [1, 5], term: 9, commit: 1 })));
   const message = replicateOf([2, 1, 9], [1, 1], [5, 5]);
   net.deliver({ ...message, prevIndex: 2, prevTerm: 5, blocks: replicateOf([2, 1, 9], [2, 5], [4]).blocks });
-  assert.deepEqual([net.node(1).raft.last, net.node(1).raft.inspect().counters.malformed], [2, 1]);
+  assert.deepEqual([net.node(1).raft.last, inspect(net.node(1).raft).counters.malformed], [2, 1]);
 });
 
 test("a block whose range does not match its bytes is malformed", () => {
@@ -179,7 +181,7 @@ test("a block whose range does not match its bytes is malformed", () => {
   assert.ok(block !== undefined);
   const wrong = new EntryBlock(block.bytes, 9, false, { index: 3, count: 1 }, { first: 2, last: 2 });
   net.deliver({ ...replicateOf([2, 1, 9], [1, 1], []), blocks: [wrong] });
-  assert.deepEqual([net.node(1).raft.last, net.node(1).raft.inspect().counters.malformed], [1, 1]);
+  assert.deepEqual([net.node(1).raft.last, inspect(net.node(1).raft).counters.malformed], [1, 1]);
 });
 
 test("an older membership is not accepted, by lineage and by index", () => {
@@ -260,9 +262,9 @@ test("a snapshot is recorded even if the log store has already forgotten its ter
   const meta = { shardId: SHARD, replicaId: 1, index: 5, term: 2, membership, sizeBytes: 1, directory: "s5" };
   disk.term = () => undefined;
   raft.snapshotCreated(meta, 4);
-  assert.equal(raft.inspect().first, 1, "the term at 4 is not known");
+  assert.equal(inspect(raft).first, 1, "the term at 4 is not known");
   raft.snapshotCreated(meta, 5);
-  assert.equal(raft.inspect().first, 6, "that at 5 is the snapshot's");
+  assert.equal(inspect(raft).first, 6, "that at 5 is the snapshot's");
 });
 
 test("a machine ahead of the newest snapshot starts with the term of its entry", () => {
@@ -277,7 +279,7 @@ test("a machine ahead of the newest snapshot starts with the term of its entry",
     sizeBytes: 1,
     directory: "s2",
   };
-  assert.equal(net.restart(1).raft.inspect().lastTerm, 3);
+  assert.equal(inspect(net.restart(1).raft).lastTerm, 3);
 });
 
 test("a reply after the time limit of a promotion ends it", () => {

@@ -1,7 +1,9 @@
 /** Elections: when a replica votes, and what must not disturb a working leader. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };
@@ -273,7 +275,7 @@ test("P13: of two unapplied membership changes, the earlier one counts as commit
   net.run();
   const restarted = net.restart(2);
   restarted.slowApply = true;
-  const { pendingConfigs, commit } = restarted.raft.inspect();
+  const { pendingConfigs, commit } = inspect(restarted.raft);
   assert.equal(pendingConfigs.length, 5);
   assert.ok(commit >= (pendingConfigs.at(-2) ?? 0) && commit < (pendingConfigs.at(-1) ?? 0));
   restarted.raft.campaign(net.nowMs);

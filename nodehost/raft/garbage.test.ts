@@ -1,4 +1,5 @@
 /** Fuzzing: no message of a peer makes the core throw or violate one of its invariants. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -13,8 +14,8 @@ import {
 } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/raft/message.js";
+import { checkInvariants, inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
-import { checkInvariants } from "./invariants.js";
 
 const small = fc.integer({ min: 0, max: 12 });
 const wild = fc.constantFrom(Number.NaN, -1, 0.5, 2 ** 52, 2 ** 53 - 1, 2 ** 60, Number.POSITIVE_INFINITY);
@@ -169,7 +170,7 @@ test("an undecodable config change is refused, whether forwarded or replicated",
   const header = { type: MessageType.Replicate, shardId: SHARD, from: 1, to: 2, term, lineage: 0 } as const;
   net.deliver({ ...header, prevIndex: last, prevTerm: term, commit: 0, blocks: [poisoned] });
   assert.equal(net.node(2).raft.last, last);
-  assert.equal(net.node(2).raft.inspect().counters.malformed, 1);
+  assert.equal(inspect(net.node(2).raft).counters.malformed, 1);
 });
 
 test("messages to or from unknown replicas, and with values out of range, are counted and dropped", () => {
@@ -196,6 +197,6 @@ test("messages to or from unknown replicas, and with values out of range, are co
     { lineage: -3 },
   ];
   for (const fields of bad) node.raft.receive({ ...good, ...fields } as Message, 0);
-  assert.equal(node.raft.inspect().counters.malformed, bad.length);
+  assert.equal(inspect(node.raft).counters.malformed, bad.length);
   assert.equal(node.raft.term, 1);
 });

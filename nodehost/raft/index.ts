@@ -1,8 +1,6 @@
 /** Public interface of nodehost/raft, the pure Raft core of one replica. */
 
 export { blockedReasonText } from "./blocked-reason.js";
-export { describeMessage, describeStatus } from "./describe.js";
-export type { Inspection } from "./invariants.js";
 export { quorumOf } from "./quorum.js";
 export { Raft } from "./raft.js";
 export { isFirstWitness } from "./reconfig.js";

@@ -1,7 +1,9 @@
 /** Lease reads: when a leader can answer without a round, and why no other member can be elected in that time. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type LeaseGrantMessage, type Message, MessageType, type VoteMessage } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import {
   HEARTBEAT,
   membershipOf,
@@ -43,7 +45,7 @@ function other(leader: TestNode, step = 1): number {
 /** A vote request for the next term, from a candidate with a complete log. */
 function vote(net: Net, from: number, to: number, transfer = false): VoteMessage {
   const { term, last } = net.node(to).raft;
-  const { lastTerm } = net.node(to).raft.inspect();
+  const { lastTerm } = inspect(net.node(to).raft);
   const head = { shardId: SHARD, from, to, lineage: 0 };
   return { ...head, type: MessageType.Vote, term: term + 1, lastIndex: last, lastTerm, transfer };
 }

@@ -1,7 +1,9 @@
 /** Membership changes: one at a time, effective when applied. Also removed replicas and lineages. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { bootstrapBlock } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 
@@ -17,11 +19,11 @@ test("a member is added as non-voting, catches up, is promoted and then counts",
   net.run();
   net.elapse(2 * HEARTBEAT);
   assert.deepEqual(net.node(4).state, leader.state);
-  const match = leader.raft.inspect().peers.find((p) => p.replicaId === 4)?.match;
+  const match = inspect(leader.raft).peers.find((p) => p.replicaId === 4)?.match;
   net.change(1, "addVoter", 4);
   net.run();
   assert.ok(
-    (leader.raft.inspect().peers.find((p) => p.replicaId === 4)?.match ?? 0) >= (match ?? 1),
+    (inspect(leader.raft).peers.find((p) => p.replicaId === 4)?.match ?? 0) >= (match ?? 1),
     "progress is kept",
   );
   assert.ok(net.node(4).raft.deadlineMs < Number.POSITIVE_INFINITY);
@@ -67,7 +69,7 @@ test("P11: a new leader refuses a change while it inherits an unapplied one", ()
   net.crash(1);
   net.nowMs += 3 * T;
   const leader = net.elect(2);
-  assert.equal(leader.raft.inspect().pendingConfigs.length, 1);
+  assert.equal(inspect(leader.raft).pendingConfigs.length, 1);
   net.change(2, "addNonVoting", 5);
   net.run();
   assert.equal(leader.dropped[0]?.reason, "configChangePending");
@@ -209,7 +211,7 @@ test("a message with a lower lineage is answered with Superseded, and its sender
   const vote = { type: MessageType.PreVote, shardId: SHARD, to: 3, term: 9, lastIndex: 9, lastTerm: 8 } as const;
   net.deliver({ ...vote, from: 2, lineage: 0 });
   net.run();
-  assert.equal(forced.raft.inspect().counters.lowerLineage, 1);
+  assert.equal(inspect(forced.raft).counters.lowerLineage, 1);
   assert.equal(net.node(2).removed, undefined, "3 is no member for 2");
   net.deliver({ type: MessageType.Superseded, shardId: SHARD, from: 1, to: 2, term: 0, lineage: 1 });
   net.run();

@@ -3,9 +3,11 @@
  * one test per rule. Test names begin with the section. One rule differs from the thesis: a membership change takes
  * effect when it is applied, not when it is appended.
  */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { heartbeatOf, replicateOf, voteOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, T } from "../../test/kit/raft/raft-net.js";
 import { quorumOf } from "./quorum.js";
@@ -117,7 +119,7 @@ test("4.1: servers accept entries and vote requests from outside their own membe
   const net = led();
   const { raft } = net.node(2);
   const { term, last } = raft;
-  const { lastTerm } = raft.inspect();
+  const { lastTerm } = inspect(raft);
   net.nowMs += 2 * T;
   net.passes = () => false;
   net.deliver(voteOf([9, 2, term + 1], [last, lastTerm]));

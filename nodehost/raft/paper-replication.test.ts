@@ -2,9 +2,11 @@
  * The Raft paper's rules about the log, one test per rule: sections 5.3, 5.4.2, 5.5 and 7, AppendEntries and "Leaders"
  * in Figure 2, InstallSnapshot in Figure 13, and section 10.2.1 of the thesis. Test names begin with the section.
  */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType, type ReplicateMessage } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { ackOf, heartbeatOf, netOfDisks, replicateOf, termsOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 
@@ -214,7 +216,7 @@ test("5.3: a leader never removes or rewrites an entry of its own log", () => {
   net.run();
   assert.deepEqual(termsOf(net, 1), before);
   assert.deepEqual([net.node(1).raft.role, net.node(1).raft.last], ["leader", last]);
-  assert.equal(net.node(1).raft.inspect().counters.impossible, 1);
+  assert.equal(inspect(net.node(1).raft).counters.impossible, 1);
 });
 
 test("8: a new leader begins with an empty entry of its term, which reveals the commit index", () => {
@@ -271,7 +273,7 @@ test("7: a snapshot replaces all entries up to its last index; the next entry is
   for (const text of ["a", "b", "c"]) net.propose(1, text);
   net.run();
   const { index, term } = net.snapshot(1);
-  assert.deepEqual([net.node(1).raft.inspect().first, net.node(1).disk.blocks.length], [index + 1, 0]);
+  assert.deepEqual([inspect(net.node(1).raft).first, net.node(1).disk.blocks.length], [index + 1, 0]);
   net.restart(1);
   assert.equal(net.node(1).applied, index);
   const { raft } = net.node(1);
@@ -323,7 +325,7 @@ test("Figure 13: a snapshot whose last entry does not exist here replaces the wh
   ] as const) {
     const net = following([1, 1, 2, 2, 2], 1);
     install(net, index, term);
-    const { first, last, lastTerm, commit } = net.node(1).raft.inspect();
+    const { first, last, lastTerm, commit } = inspect(net.node(1).raft);
     assert.deepEqual([first, last, lastTerm, commit], [index + 1, index, term, index]);
     assert.deepEqual(net.node(1).disk.blocks, []);
   }

@@ -1,7 +1,9 @@
 /** Quiescence of idle shards: when a leader may start it, which members join, and what ends it. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import type { MemberHost, RaftConfig } from "./types.js";
 
@@ -39,10 +41,10 @@ test("an idle shard becomes quiescent: no message, no timer, and no state lost",
   const net = idleNet();
   const leader = net.node(1);
   net.elapse(AFTER - HEARTBEAT);
-  assert.equal(leader.raft.inspect().quiesceDue, false, "not idle for long enough");
+  assert.equal(inspect(leader.raft).quiesceDue, false, "not idle for long enough");
   assert.equal(leader.raft.quiesce(net.nowMs, all), false);
   net.elapse(2 * HEARTBEAT);
-  assert.equal(leader.raft.inspect().quiesceDue, true);
+  assert.equal(inspect(leader.raft).quiesceDue, true);
   assert.equal(leader.raft.quiesce(net.nowMs, all), true);
   net.run();
   const sent = net.sent.length;
@@ -61,7 +63,7 @@ test("without the setting no shard becomes quiescent", () => {
   const net = new Net({ voters: [1, 2, 3] });
   net.elect(1);
   net.elapse(100 * T, HEARTBEAT);
-  assert.equal(net.node(1).raft.inspect().quiesceDue, false);
+  assert.equal(inspect(net.node(1).raft).quiesceDue, false);
   assert.equal(net.node(1).raft.quiesce(net.nowMs, all), false);
 });
 
@@ -84,7 +86,7 @@ test("a leader does not become quiescent while a member lags, is silent, or cann
     prepare(net);
     net.elapse(2 * T);
     const { raft } = net.node(1);
-    assert.equal(raft.inspect().quiesceDue, true, what);
+    assert.equal(inspect(raft).quiesceDue, true, what);
     assert.equal(raft.quiesce(net.nowMs, watched), false, what);
     assert.deepEqual(resting(net), [], what);
   }
@@ -140,7 +142,7 @@ test("a leader does not become quiescent during appends, changes, reads or a tra
     net.run();
     // Only the operation in progress may prevent quiescence, not a lack of idle time.
     leader.raft.quiesce(net.nowMs + AFTER, all);
-    assert.equal(leader.raft.inspect().quiesceDue, false, what);
+    assert.equal(inspect(leader.raft).quiesceDue, false, what);
     assert.deepEqual(resting(net), [], what);
   }
 });

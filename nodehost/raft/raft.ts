@@ -10,7 +10,6 @@ import { leaderless } from "./blocked-reason.js";
 import { receive } from "./dispatch.js";
 import { persisted } from "./durability.js";
 import { startElection } from "./election.js";
-import { fingerprint, type Inspection, inspect } from "./invariants.js";
 import { leaseUntilMs } from "./lease.js";
 import { configChangeApplied, refreshMembership, restored } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
@@ -271,17 +270,8 @@ export class Raft implements RaftCore {
     };
   }
 
-  /** Internal state for invariant checks and tests. The engine must not use it. */
-  inspect(): Inspection {
-    return inspect(this.#inspected);
-  }
-
-  /** For tests only; see invariants.ts. */
-  fingerprint(): string {
-    return fingerprint(this.#inspected);
-  }
-
-  get #inspected(): RaftState {
+  /** Internal state, for the invariants of tests. The engine must not use it. */
+  get inspected(): RaftState {
     return this.#kept.packed ? unpack(this.#kept) : this.#kept;
   }
 

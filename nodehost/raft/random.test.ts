@@ -6,8 +6,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { describeMessage, describeStatus } from "../../test/kit/raft/describe.js";
 import { membershipOf, Net, randomOf, T, type TestNode } from "../../test/kit/raft/raft-net.js";
-import { describeMessage, describeStatus } from "./describe.js";
 
 class Chaos {
   readonly net: Net;

@@ -1,7 +1,9 @@
 /** ReadIndex: a read sees every write that was acknowledged before the read began. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, T } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };
@@ -40,7 +42,7 @@ test("P03: no read before the leader has committed in its own term", () => {
   net.passes = () => true;
   net.elapse(2 * HEARTBEAT);
   assert.equal(leader.readStates.length, 1);
-  assert.ok((leader.readStates[0]?.index ?? 0) >= leader.raft.inspect().termStart);
+  assert.ok((leader.readStates[0]?.index ?? 0) >= inspect(leader.raft).termStart);
 });
 
 test("P04: replies to an earlier round confirm no later one", () => {

@@ -1,8 +1,10 @@
 /** Replication: commit rules, conflicting logs, flow control, and the outcome of proposals. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type EntryBlock, EntryType, sealBlock, singleBody } from "../../shared/raft/block.js";
 import { type Message, MessageType, type ReplicateMessage } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };
@@ -190,12 +192,12 @@ test("P27, P28: conflicts remove only uncommitted entries; one at a committed en
   net.deliver(replicate(1, 2, [3, 1], { blocks: [entry(4, 2), entry(5, 2)], commit: 4 }));
   net.step(node);
   net.deliver(replicate(1, 3, [3, 1], { blocks: [entry(4, 3)] }));
-  assert.equal(node.raft.inspect().counters.contradictory, 1);
+  assert.equal(inspect(node.raft).counters.contradictory, 1);
   assert.equal(node.raft.last, 5);
   net.deliver(replicate(1, 3, [4, 2], { blocks: [entry(5, 3)] }));
-  assert.equal(node.raft.inspect().lastTerm, 3);
+  assert.equal(inspect(node.raft).lastTerm, 3);
   net.deliver(replicate(1, 3, [4, 2], { blocks: [entry(5, 2)] }));
-  assert.equal(node.raft.inspect().counters.contradictory, 2, "the same leader says two things of index 5");
+  assert.equal(inspect(node.raft).counters.contradictory, 2, "the same leader says two things of index 5");
 });
 
 test("a long conflicting tail is resolved by terms, not by entries", () => {
@@ -228,11 +230,11 @@ test("P42: a window with only lost acknowledgements opens again", () => {
     net.propose(1, `a${i}`);
     net.run();
   }
-  for (const peer of leader.raft.inspect().peers) assert.equal(peer.inflightMessages, 2);
+  for (const peer of inspect(leader.raft).peers) assert.equal(peer.inflightMessages, 2);
   net.passes = () => true;
   net.elapse(3 * HEARTBEAT);
   assert.equal(net.node(2).applied, leader.raft.last);
-  for (const peer of leader.raft.inspect().peers) assert.equal(peer.inflightMessages, 0);
+  for (const peer of inspect(leader.raft).peers) assert.equal(peer.inflightMessages, 0);
 });
 
 test("P42: a window with only lost messages is sent again", () => {
@@ -256,7 +258,7 @@ test("P43: outdated replies change nothing", () => {
     net.propose(1, `a${i}`);
     net.run();
   }
-  const peers = () => JSON.stringify(leader.raft.inspect().peers.map((p) => [p.match, p.next, p.state]));
+  const peers = () => JSON.stringify(inspect(leader.raft).peers.map((p) => [p.match, p.next, p.state]));
   const before = peers();
   for (const m of net.sent.filter((s) => s.type === MessageType.ReplicateResp)) net.deliver(m);
   net.run();
@@ -267,7 +269,7 @@ test("P43: outdated replies change nothing", () => {
   assert.equal(peers(), before);
   net.deliver({ ...resp, term, index: 999, rejected: false, hintIndex: 0, hintTerm: 0 });
   assert.equal(peers(), before);
-  assert.equal(leader.raft.inspect().counters.contradictory, 1);
+  assert.equal(inspect(leader.raft).counters.contradictory, 1);
 });
 
 test("all proposals of a turn leave in one message per peer", () => {
@@ -304,7 +306,7 @@ test("forwarded proposals are appended once, even if messages are duplicated or 
   for (const m of forwarded) net.deliver(m);
   net.run();
   assert.equal(application(net.node(1)).length, 2);
-  assert.equal(net.node(1).raft.inspect().counters.duplicateProposal, 2);
+  assert.equal(inspect(net.node(1).raft).counters.duplicateProposal, 2);
   net.node(1).raft.stepDown(net.nowMs);
   net.elapse(4 * T);
   net.node(2).raft.stepDown(net.nowMs);
@@ -353,7 +355,7 @@ test("old entries are read from disk; meanwhile the peer waits", () => {
     net.propose(1, `a${i}`);
     net.run();
   }
-  assert.ok(leader.raft.inspect().memoryFirst > 20);
+  assert.ok(inspect(leader.raft).memoryFirst > 20);
   leader.disk.cold = true;
   net.isolate();
   net.elapse(3 * HEARTBEAT);
@@ -368,7 +370,7 @@ test("old entries are read from disk; meanwhile the peer waits", () => {
 test("applied entries stay in memory only on a leader whose peer lacks them", () => {
   const net = new Net(three);
   const { last } = net.elect(1).raft;
-  const memoryFirst = (id: number): number => net.node(id).raft.inspect().memoryFirst;
+  const memoryFirst = (id: number): number => inspect(net.node(id).raft).memoryFirst;
   net.passes = (m) => m.to !== 3;
   net.propose(1, "a");
   net.elapse(HEARTBEAT);

@@ -1,7 +1,9 @@
 /** Snapshots: when a peer needs one, how a replica installs it, and what it must not undo. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };
@@ -103,7 +105,7 @@ test("a snapshot of an existing entry only commits it", () => {
   assert.ok(node.raft.commit < meta.index && node.raft.last >= meta.index);
   net.deliver(install(net, 2, meta));
   assert.equal(node.raft.commit, meta.index);
-  assert.equal(node.raft.inspect().restoring, false);
+  assert.equal(inspect(node.raft).restoring, false);
   assert.equal(node.raft.status().first, 1);
 });
 
@@ -181,7 +183,7 @@ test("a crash between a reset and its record leaves the old log", () => {
   net.step(node);
   net.restart(3);
   assert.equal(node.raft.last, last);
-  assert.equal(node.raft.inspect().restoring, false);
+  assert.equal(inspect(node.raft).restoring, false);
 });
 
 test("the state of an on-disk machine counts as committed at a start: a single leader can apply and send it", () => {

@@ -3,11 +3,13 @@
  * list means no change and no message. The compiler reports missing cells. The tests below the table cover lower and
  * higher terms.
  */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sealBlock } from "../../shared/raft/block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { before, changes, messageText, updateText } from "../../test/golden/view.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import { ROLE_TABLE } from "./dispatch.js";
 import type { RaftRole } from "./types.js";
@@ -199,7 +201,7 @@ function settle(net: Net, node: TestNode): void {
 function messageOf(net: Net, node: TestNode, name: Name, ahead = 0): Message {
   const { last } = node.raft;
   const term = node.raft.term + ahead;
-  const lastTerm = Math.min(node.raft.inspect().lastTerm, term);
+  const lastTerm = Math.min(inspect(node.raft).lastTerm, term);
   const key = { replicaId: 1, incarnation: 1, sequence: 77 };
   const header = { shardId: SHARD, from: 2, to: 1, term, lineage: 0 };
   const body = net.body(2, "b");

@@ -1,7 +1,9 @@
 /** Leadership transfer: valid targets, proposals in the meantime, and how a transfer ends. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/raft/message.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };
@@ -313,7 +315,7 @@ test("forwarded proposals are refused during a transfer, and after it: at most o
   net.deliver(late);
   net.run();
   assert.equal(net.node(3).dropped.length, 2);
-  assert.equal(leader.raft.inspect().counters.duplicateProposal, 1);
+  assert.equal(inspect(leader.raft).counters.duplicateProposal, 1);
 });
 
 test("the target learns that its own proposals were refused, although it campaigns in a higher term by then", () => {

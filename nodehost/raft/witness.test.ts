@@ -1,10 +1,12 @@
 /** Witnesses: their part in quorums, the data they hold, and the special rules for their leader. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { emptyMembership, quorumSize } from "../../shared/types/membership.js";
+import { inspect } from "../../test/kit/raft/invariants.js";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 import { blockedReasonText } from "./blocked-reason.js";
@@ -234,7 +236,7 @@ test("blocks and snapshots of the wrong kind are counted and change nothing", ()
     net.deliver({ ...replicate, to });
     const { raft } = net.node(to);
     assert.equal(raft.last, last, `of replica ${to}`);
-    assert.equal(raft.inspect().counters.malformed, 1);
+    assert.equal(inspect(raft).counters.malformed, 1);
     assert.match(blockedReasonText(raft.status()), /leader 1 takes this replica for a witness/);
     const snapshot = {
       shardId: SHARD,
@@ -247,7 +249,7 @@ test("blocks and snapshots of the wrong kind are counted and change nothing", ()
     };
     net.deliver({ type: MessageType.InstallSnapshot, shardId: SHARD, from: 1, to, term, lineage: 0, snapshot });
     assert.equal(raft.last, last);
-    assert.equal(raft.inspect().counters.malformed, 2);
+    assert.equal(inspect(raft).counters.malformed, 2);
   }
   net.passes = () => true;
   net.elapse(2 * HEARTBEAT);

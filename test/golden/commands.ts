@@ -22,10 +22,13 @@
  *   force 1 1 2              rewrite the membership of replica 1 to voters 1 and 2 and raise its lineage
  *   status [1] · log 1       show the state, or the terms of the log
  */
-import { describeStatus, type RaftConfig } from "../../nodehost/raft/index.js";
+
+import type { RaftConfig } from "../../nodehost/raft/index.js";
 import { MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import type { ConfigChangeKind } from "../../shared/types/membership.js";
+import { describeStatus } from "../kit/raft/describe.js";
+import { inspect } from "../kit/raft/invariants.js";
 import type { InitialDisk } from "../kit/raft/raft-logs.js";
 import { wordsOf } from "./format.js";
 import { GoldenWorld, type MessageFilter } from "./world.js";
@@ -128,7 +131,7 @@ function status(world: GoldenWorld, [id]: readonly string[]): void {
 
 function log(world: GoldenWorld, [id]: readonly string[]): void {
   const node = world.net.node(number(id));
-  const { first, last } = node.raft.inspect();
+  const { first, last } = inspect(node.raft);
   const terms: string[] = [];
   for (let index = first; index <= last; index++) {
     const unwritten = node.unwritten.flatMap((u) => u.blocks).filter((b) => b.first <= index && index <= b.last);

@@ -2,10 +2,12 @@
  * Prints what a command changed: one line per replica with the changed fields, and below it what the replica wrote,
  * sent, applied and answered.
  */
-import { describeMessage, type Inspection } from "../../nodehost/raft/index.js";
+
 import type { RaftUpdate } from "../../nodehost/raft/types.js";
 import type { Message } from "../../shared/raft/message.js";
 import type { Membership } from "../../shared/types/membership.js";
+import { describeMessage } from "../kit/raft/describe.js";
+import { type Inspection, inspect } from "../kit/raft/invariants.js";
 import type { TestNode } from "../kit/raft/raft-net.js";
 
 /** State of a replica before a command. */
@@ -42,7 +44,7 @@ export function before(node: TestNode): Before {
     transfers: transfers.length,
     restores: restores.length,
   };
-  return { inspection: node.raft.inspect(), membership: node.raft.membership, lengths, removed: node.removed };
+  return { inspection: inspect(node.raft), membership: node.raft.membership, lengths, removed: node.removed };
 }
 
 export function changes(old: Before, node: TestNode, happened: Happened, peers: boolean): string[] {
@@ -55,7 +57,7 @@ export function changes(old: Before, node: TestNode, happened: Happened, peers: 
 
 function changedFields(old: Before, node: TestNode, peers: boolean): string[] {
   const was = old.inspection;
-  const is = node.raft.inspect();
+  const is = inspect(node.raft);
   const fields: string[] = [];
   if (is.role !== was.role) fields.push(is.role);
   if (is.term !== was.term) fields.push(`t${is.term}`);
@@ -81,7 +83,7 @@ function eventsOf(old: Before, node: TestNode): string[] {
   const lines: string[] = [];
   const { lengths } = old;
   const was: Readonly<Record<string, number>> = { ...old.inspection.counters };
-  for (const [name, count] of Object.entries(node.raft.inspect().counters)) {
+  for (const [name, count] of Object.entries(inspect(node.raft).counters)) {
     const grown = count - (was[name] ?? 0);
     if (grown > 0 && !SEEN_ANYWAY.has(name)) lines.push(`counts ${name}${grown > 1 ? ` ×${grown}` : ""}`);
   }

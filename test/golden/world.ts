@@ -3,10 +3,11 @@
  * that only commands advance. After each command all replicas run until they have no more output, and the changes are
  * printed. The network below (test/kit/raft/raft-net.ts) checks its invariants the whole time.
  */
-import { describeMessage } from "../../nodehost/raft/index.js";
+
 import type { RaftConfig } from "../../nodehost/raft/types.js";
 import type { Message } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
+import { describeMessage } from "../kit/raft/describe.js";
 import { fillDisk, type InitialDisk } from "../kit/raft/raft-logs.js";
 import { type Disk, membershipOf, Net, type TestNode } from "../kit/raft/raft-net.js";
 import { type Before, before, changes, type Happened, messageText, updateText } from "./view.js";

@@ -10,12 +10,14 @@
  * R16 (reads).
  */
 
-import { describeMessage, quorumOf } from "../../nodehost/raft/index.js";
+import { quorumOf } from "../../nodehost/raft/index.js";
 import type { RaftConfig, RaftRole } from "../../nodehost/raft/types.js";
 import { assert } from "../../shared/assert.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../shared/types/membership.js";
+import { describeMessage } from "../kit/raft/describe.js";
+import { fingerprint } from "../kit/raft/invariants.js";
 import { type InitialDisk, netOfDisks } from "../kit/raft/raft-logs.js";
 import { membershipOf, type Net, T, type TestNode } from "../kit/raft/raft-net.js";
 
@@ -245,7 +247,7 @@ class World {
     for (const { disk, raft, unwritten, membership } of this.net.nodes.values()) {
       const writes = unwritten.map((u) => `${u.hardState.term},${u.hardState.vote},${textOf(u.blocks)}`);
       const { term, vote, commit } = disk.hardState;
-      parts.push(raft.fingerprint(), `${term},${vote},${commit}`, textOf(disk.blocks), writes.join("/"));
+      parts.push(fingerprint(raft), `${term},${vote},${commit}`, textOf(disk.blocks), writes.join("/"));
       parts.push(`${membership.configChangeIndex}`);
     }
     const history = [this.#committed, this.#committedIn, [...this.#leaders], [...this.#floors.values()], this.#used];

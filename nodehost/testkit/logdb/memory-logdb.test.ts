@@ -1,9 +1,10 @@
 /** Crashes and faults of the LogDb in memory. The conformance suite runs in logdb.test.ts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ManualEnv } from "../../../test/kit/logdb/manual-env.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
-import { BOOTSTRAP, hard, ManualEnv, makeBlock, settle } from "./support.js";
+import { BOOTSTRAP, hard, makeBlock, settle } from "./support.js";
 
 const KEY = { shardId: 1, replicaId: 1 };
 const FIRST: LogUpdate = { ...KEY, bootstrap: BOOTSTRAP, blocks: [makeBlock(1, 1, 1)], hardState: hard(1, 0) };

@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../../shared/codec/crc32.js";
+import { virtualEnv } from "../../../test/kit/transport/virtual-env.js";
 import { SimNetwork } from "./sim-network.js";
 import type { SimKnobs } from "./sim-world.js";
 import { transportSuite } from "./suite.js";
-import { numbered, virtualEnv } from "./suite-kit.js";
+import { numbered } from "./suite-kit.js";
 import { Cluster, type TransportHarness } from "./test-cluster.js";
 
 class SimHarness implements TransportHarness {

@@ -1,10 +1,5 @@
-/**
- * Helpers of the transport tests: a sample message of each type, a handler that records events, and an Env whose
- * virtual time advances by itself.
- */
+/** Helpers of the transport tests: a sample message of each type, and a handler that records events. */
 
-import { crc32 } from "../../../shared/codec/crc32.js";
-import { type Env, noMetrics, silentLogger, type TimerHandle, type Timers } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { HostMessageType, MessageType, type SnapshotMeta, type WireMessage } from "../../../shared/raft/message.js";
@@ -12,7 +7,6 @@ import { type HostPulse, PULSE_GROUPS } from "../../../shared/raft/pulse.js";
 import type { Target } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { AddressBook, Hello, SnapshotChunks, SnapshotHeader, TransportHandler } from "../../transport/port.js";
-import { seededRandom } from "../seeded-random.js";
 
 export interface BlockSpec {
   readonly shardId: number;
@@ -221,77 +215,7 @@ export class MemoryAddressBook implements AddressBook {
   }
 }
 
-interface Pending {
-  readonly at: number;
-  readonly order: number;
-  readonly call: () => void;
-}
-
-/** Virtual time that advances to the next timer whenever the event loop is idle. */
-class AutoClock implements Timers {
-  #now = 0;
-  #order = 0;
-  #pending: Pending[] = [];
-  #running = false;
-
-  now(): number {
-    return this.#now;
-  }
-
-  after(delayMs: number, call: () => void): TimerHandle {
-    this.#order += 1;
-    const item = { at: this.#now + delayMs, order: this.#order, call };
-    this.#pending.push(item);
-    this.#pending.sort((a, b) => a.at - b.at || a.order - b.order);
-    this.#run();
-    return {
-      cancel: () => {
-        this.#pending = this.#pending.filter((p) => p !== item);
-      },
-    };
-  }
-
-  every(intervalMs: number, call: () => void): TimerHandle {
-    let handle = this.after(intervalMs, again.bind(this));
-    function again(this: AutoClock): void {
-      handle = this.after(intervalMs, again.bind(this));
-      call();
-    }
-    return { cancel: () => handle.cancel() };
-  }
-
-  soon(call: () => void): TimerHandle {
-    return this.after(0, call);
-  }
-
-  #run(): void {
-    if (this.#running) return;
-    this.#running = true;
-    setImmediate(() => {
-      this.#running = false;
-      const next = this.#pending.shift();
-      if (next === undefined) return;
-      this.#now = Math.max(this.#now, next.at);
-      next.call();
-      if (this.#pending.length > 0) this.#run();
-    });
-  }
-}
-
 /** Checks the code of an error in assert.rejects. */
 export function codeIs(code: string): (error: unknown) => boolean {
   return (error) => isOpError(error) && error.code === code;
-}
-
-/** An Env with virtual time and a seeded random generator. */
-export function virtualEnv(seed: number, timers: Timers & { now(): number } = new AutoClock()): Env {
-  return {
-    now: () => timers.now(),
-    wallClockMs: () => 0,
-    timers,
-    random: seededRandom(seed),
-    logger: silentLogger,
-    metrics: noMetrics,
-    crc32,
-  };
 }

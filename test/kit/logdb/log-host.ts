@@ -16,9 +16,10 @@ import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { BOOTSTRAP, generator, hard, ManualEnv, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
+import { BOOTSTRAP, generator, hard, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
+import { ManualEnv } from "./manual-env.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 
 /** Space for about a dozen small frames. */

@@ -7,7 +7,7 @@
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { ManualEnv } from "../../../nodehost/testkit/logdb/support.js";
+import { ManualEnv } from "./manual-env.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 
 export class Machine {

@@ -5,7 +5,6 @@
  * sender's disk (R9, R10).
  */
 
-import { checkInvariants, type Inspection } from "../../../nodehost/raft/invariants.js";
 import { Raft } from "../../../nodehost/raft/raft.js";
 import type {
   Dropped,
@@ -24,6 +23,7 @@ import { decodeConfigChange, encodeConfigChange } from "../../../shared/raft/mem
 import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../../shared/types/membership.js";
+import { checkInvariants, type Inspection } from "./invariants.js";
 import { bootstrapBlock, Disk, HEARTBEAT, membershipOf, randomOf, SHARD, T, withChange } from "./raft-disk.js";
 
 export { type Disk, HEARTBEAT, membershipOf, randomOf, SHARD, T };

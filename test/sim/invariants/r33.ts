@@ -2,8 +2,10 @@
  * R33: a core that is packed into a row keeps its state. Every quiescent core is packed after each of its outputs, so
  * all other invariants also check cores that were unpacked.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import { Raft } from "../../../nodehost/raft/index.js";
+import { fingerprint } from "../../kit/raft/invariants.js";
 import { type Invariant, Violation } from "../model.js";
 
 export function packingKeepsState(): Invariant {
@@ -26,7 +28,7 @@ export function packingKeepsState(): Invariant {
 function viewOf(core: Raft): Record<string, unknown> {
   const { leaderContactMs, leaseUntilMs, promisedUntilMs, deadlineMs, hasOutput } = core;
   return {
-    state: core.fingerprint(),
+    state: fingerprint(core),
     status: core.status(),
     counters: { ...core.counters },
     times: [leaderContactMs, leaseUntilMs, promisedUntilMs, deadlineMs],

@@ -1,14 +1,12 @@
-/**
- * Cheap checks of the invariants of one replica (R6–R9, R14 and others), meant to run after every input. For tests and
- * the simulator only.
- */
-import { assert } from "../../shared/assert.js";
-import { LazyMap } from "../../shared/lazy-map.js";
-import type { Index, ReplicaId, Term } from "../../shared/types/ids.js";
+/** Cheap checks of the invariants of one replica (R6–R9, R14 and others), meant to run after every input. */
+
+import { quiesceDue } from "../../../nodehost/raft/quiesce.js";
+import type { Raft } from "../../../nodehost/raft/raft.js";
+import type { Counters, PeerStatus, RaftRole } from "../../../nodehost/raft/types.js";
+import { assert } from "../../../shared/assert.js";
+import { LazyMap } from "../../../shared/lazy-map.js";
+import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import { describeMessage } from "./describe.js";
-import { quiesceDue } from "./quiesce.js";
-import type { RaftState } from "./state.js";
-import type { Counters, PeerStatus, RaftRole } from "./types.js";
 
 export interface Inspection {
   readonly replicaId: ReplicaId;
@@ -44,7 +42,7 @@ export interface Inspection {
   readonly counters: Counters;
 }
 
-export function inspect(s: RaftState): Inspection {
+export function inspect({ inspected: s }: Raft): Inspection {
   const { log } = s;
   const peers = [...s.peers.values()].map((p) => ({
     replicaId: p.id,
@@ -99,7 +97,7 @@ const NO_STATE: ReadonlySet<string> = new Set([
  * Equal for two cores of a replica that react identically to all further inputs, apart from timers and the terms in
  * their logs. Used to explore all states of a small cluster.
  */
-export function fingerprint(s: RaftState): string {
+export function fingerprint({ inspected: s }: Raft): string {
   const { log } = s;
   const positions = [log.commit, log.applied, log.delivered, log.durable, log.handed, log.writesInFlight];
   const plain = (key: string, value: unknown) => {
@@ -113,8 +111,8 @@ export function fingerprint(s: RaftState): string {
 }
 
 /** Throws an AssertionError that names the violated invariant. Pass the returned inspection as `previous` next time. */
-export function checkInvariants(raft: { inspect(): Inspection }, previous?: Inspection): Inspection {
-  const now = raft.inspect();
+export function checkInvariants(raft: Raft, previous?: Inspection): Inspection {
+  const now = inspect(raft);
   const who = `replica ${now.replicaId}`;
   assert(now.first - 1 <= now.commit, `R7 ${who}: first ${now.first} above commit ${now.commit}`);
   assert(now.commit <= now.last, `R7 ${who}: commit ${now.commit} above last ${now.last}`);

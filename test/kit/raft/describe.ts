@@ -1,6 +1,7 @@
 /** One-line descriptions of messages and replicas, for simulator traces and test failures. */
-import { type Message, MessageType } from "../../shared/raft/message.js";
-import type { RaftStatus } from "./types.js";
+
+import type { RaftStatus } from "../../../nodehost/raft/types.js";
+import { type Message, MessageType } from "../../../shared/raft/message.js";
 
 const NAMES: ReadonlyMap<number, string> = new Map(Object.entries(MessageType).map(([name, type]) => [type, name]));
 
