@@ -4,7 +4,7 @@ export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPL
 export type { RecoverEntry } from "./life-commands.js";
 export { MasterDb } from "./machine.js";
 export type { AdoptEntry } from "./recovery-commands.js";
-export { type CommandResult, decodeResult, encodeResult } from "./result.js";
+export { type CommandResult, decodeResult } from "./result.js";
 export {
   applyBackupCommand,
   type BackupHistory,

@@ -1,8 +1,7 @@
 /** Public interface of master/loop: a running master and its operations. */
-export type { BackupOptions, BackupResult } from "./backup/backup.js";
+export type { BackupResult } from "./backup/backup.js";
 export type { BackupOperation } from "./backup/backup-operations.js";
 export {
-  type BackupEntry,
   exportName,
   isRunName,
   listRuns,
@@ -22,15 +21,7 @@ export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
 export { Master, type MasterOptions } from "./master.js";
 export { confirmMove } from "./members/confirm-move.js";
 export { identify, type KnownMasters, type MasterMember } from "./members/identify.js";
-export {
-  addMaster,
-  type MasterChange,
-  type MasterState,
-  mastersOf,
-  planAdd,
-  planRemove,
-  removeMaster,
-} from "./members/master-members.js";
+export { addMaster, planAdd, planRemove, removeMaster } from "./members/master-members.js";
 export type { PeerAnswer } from "./members/master-peers.js";
 export { SPARE_POLL_MS } from "./members/spare-masters.js";
 export { Store } from "./members/store.js";

@@ -1,5 +1,5 @@
 /** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
-export { type DataPaths, type DataPlace, dataPaths } from "../datadir/data-paths.js";
+export { type DataPlace, dataPaths } from "../datadir/data-paths.js";
 export {
   EXPORTED_DESCRIPTION,
   EXPORTED_SNAPSHOT,

@@ -1,11 +1,10 @@
 /** Public interface of nodehost/engine. */
 
 export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
-export { checkLag, completeConfig, completePolicy, type FullReplicaConfig, managedError } from "./common/config.js";
+export { checkLag, completeConfig, completePolicy, managedError } from "./common/config.js";
 export type {
   ConnectionEvent,
   DirectoryRefusedEvent,
-  EventSink,
   HostEvent,
   HostEventType,
   LeaderUpdate,
@@ -18,8 +17,8 @@ export type {
   SnapshotEvent,
   SnapshotSendEvent,
 } from "./common/events.js";
-export type { DirectoryRefusal, PeerMemory, ReplicaOrigin } from "./common/peer-memory.js";
-export type { BrokenReplica, EngineOptions, EngineStats, StoppedShard } from "./common/ports.js";
+export type { DirectoryRefusal, PeerMemory } from "./common/peer-memory.js";
+export type { BrokenReplica, EngineStats, StoppedShard } from "./common/ports.js";
 export { compactStopped } from "./compaction.js";
 export type { DrainResult } from "./drain.js";
 export { Engine } from "./engine.js";

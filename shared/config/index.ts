@@ -14,4 +14,4 @@ export {
   type ServeConfig,
   settingsOf,
 } from "./schema.js";
-export { DOWN_AFTER_MIN_MS, deriveControlTiming } from "./timing.js";
+export { DOWN_AFTER_MIN_MS } from "./timing.js";

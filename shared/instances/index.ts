@@ -1,6 +1,6 @@
 /** Exports of this folder: several instances of a program on one machine, each in a process of its own. */
 export { type Child, type ChildListener, type StartChild, startChild } from "./child.js";
-export { awaitParent, type Parent } from "./parent.js";
+export { awaitParent } from "./parent.js";
 export {
   instanceAddress,
   instanceDirectory,
