@@ -18,8 +18,6 @@ export interface ProcessOptions {
   readonly execPath?: string;
   readonly logPath: string;
   readonly cwd?: string;
-  /** False: no IPC channel, as if started in a terminal. */
-  readonly ipc?: boolean;
   readonly readyLimitMs?: number;
   /** Added to the environment of this process. */
   readonly env?: Readonly<Record<string, string>>;
@@ -66,10 +64,9 @@ export class DrumlineProcess {
     this.name = options.name;
     this.logPath = options.logPath;
     const log = openSync(options.logPath, "a");
-    const ipc = options.ipc === false ? ([] as const) : (["ipc"] as const);
     const cwd = options.cwd === undefined ? {} : { cwd: options.cwd };
     this.#child = spawn(options.execPath ?? process.execPath, [...options.args], {
-      stdio: ["ignore", "pipe", options.onOutput === undefined ? log : "pipe", ...ipc],
+      stdio: ["ignore", "pipe", options.onOutput === undefined ? log : "pipe", "ipc"],
       env: { ...childEnvironment(), ...options.env },
       detached: true,
       ...cwd,
