@@ -121,7 +121,9 @@ export const LIMITS = {
   objectListBytesMax: 16 * 1024 * 1024,
   /** Characters of the key of a row, and of all strings in one value of an index. */
   objectOrderedCharsMax: 512,
-  /** Characters of the seed of an imported timer. That of a timer of version 0.3 has its name and time. */
+  /**
+   * Characters of the seed of an imported timer. The seed of a timer of version 0.3 contains the timer's name and time.
+   */
   objectSeedCharsMax: 544,
   /** Items of a list that is a value of an index. */
   objectIndexItemsMax: 16,

@@ -12,7 +12,7 @@ export type HostSettings = SingleSettings & Pick<FullSettings, "host" | "downAft
 
 /** The parts in which a host beside its master differs from a host on a network. */
 export interface HostParts {
-  /** Its directory, addresses, apps and environment. */
+  /** The directory, addresses, apps and environment of the host. */
   readonly options: NodeHostOptions;
   readonly master: Pick<MasterLink, "nats" | "controlSignatures">;
   readonly calls: ObjectCallsOptions;

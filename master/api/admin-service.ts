@@ -115,7 +115,8 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
 function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
   const leading = (): Leading | undefined => leadingOf(master);
-  // Those of this master, even if the leader answers: a loopback address only has a meaning with its machine.
+  // The NATS servers of this master, even if the leader answers: a loopback address only has a meaning with its
+  // machine.
   const natsServers = (options.nats ?? []).flatMap((server) => publicServer(server) ?? []);
   return {
     // The only call that must succeed without a leader, in order to report that there is none.

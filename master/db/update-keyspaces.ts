@@ -93,7 +93,10 @@ function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly 
   }
 }
 
-/** True if the command only repeats the one that created the keyspace, or asks for the number that it is to have. */
+/**
+ * True if the command only repeats the creation of the keyspace, or asks for the number of shards that is already
+ * wanted.
+ */
 function isAsWanted(
   state: MasterState,
   known: KeyspaceRecord,
@@ -180,7 +183,7 @@ function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): Shard
   return [...ranges.map(({ shardId }) => shardId), ...retiredShardsOf(state, name)];
 }
 
-/** Makes ordinary shards of those of a deleted keyspace. */
+/** Turns the shards of a deleted keyspace into ordinary shards. */
 function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: number): CommandResult {
   for (const split of [...state.splits.values()]) {
     if (split.keyspace !== keyspace.name) continue;

@@ -55,7 +55,7 @@ export class TrackedHost {
   reporting = false;
   /** See HostView. Only a report resets it, a restarted timeout does not. */
   longSilent = false;
-  /** The last result of asking it since its last report. */
+  /** The last result of asking the host directly, since the host's last report. */
   inquiry: Inquiry | undefined;
   /** Value of the label `machine` in its last report; empty = none. */
   machine = "";

@@ -119,7 +119,7 @@ export class BackupSchedule {
     if (loop.fence !== undefined) await this.#finish(endMs);
   }
 
-  /** Rebuilt masters may lack shards, and their backup could push out the one that is being restored. */
+  /** Rebuilt masters may lack shards, and their backup could push out the backup that is being restored. */
   #canMakeUp({ db, image, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;
     const isLed = (shardId: number): boolean =>

@@ -1,6 +1,6 @@
 /**
  * Asks the hosts that are silent on NATS which replicas they run: on their API port, and through other hosts, because
- * the link from this master may be the one that is cut. The detector gets the results.
+ * the link from this master may be cut. The detector gets the results.
  *
  * Invariants: an answer counts only if it has the id of the host and of the deployment. It is not a report: it keeps
  * masters from calling a quorum lost and from giving up a replica, and no action relies on it.

@@ -89,7 +89,7 @@ export interface ShardFacts {
 /** `membership` is the confirmed one, or a newer one that a member has applied. */
 export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Membership): ShardFacts {
   const claim = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
-  const order = claim === undefined ? 0 : compareMembership(stampOf(claim), membership);
+  const order = claim === undefined ? 0 : compareMembership(membershipVersionOf(claim), membership);
   const leader = claim !== undefined && order === 0 ? claim : undefined;
   const toConfirm = claim !== undefined && order > 0 ? claim.membership : undefined;
   const members: MemberFacts[] = [];
@@ -122,7 +122,7 @@ export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Mem
   };
 }
 
-function stampOf(claim: LeaderClaim): { readonly lineage: number; readonly configChangeIndex: number } {
+function membershipVersionOf(claim: LeaderClaim): { readonly lineage: number; readonly configChangeIndex: number } {
   return { lineage: claim.info.lineage, configChangeIndex: claim.info.configChangeIndex };
 }
 

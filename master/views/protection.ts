@@ -85,7 +85,10 @@ interface Holder {
   readonly expiry: CertificateExpiry | undefined;
 }
 
-/** At least one of the holders has an expiry. Each has its own copy of the CA, and the one that ends first counts. */
+/**
+ * At least one of the holders has an expiry. Each holder has its own copy of the CA, and the copy that expires first
+ * counts.
+ */
 export function certificateStatus(holders: readonly Holder[], nowMs: number) {
   const entry = (holder: string, expiresAtMs: number) => ({
     holder,

@@ -73,7 +73,7 @@ export class RegistryFeed {
     return [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []);
   }
 
-  /** Undefined if this host has not heard of that one, or it was removed. */
+  /** Undefined if the host `hostId` is unknown here, or was removed. */
   apiAddressOf(hostId: HostId): string | undefined {
     return this.#table.hosts.get(hostId)?.apiAddress;
   }

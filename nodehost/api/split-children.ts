@@ -20,7 +20,7 @@ type Chunks = AsyncIterable<Uint8Array>;
 export interface SplitObjects {
   /** Undefined unless a replica of objects runs here. `sealedIndex` is where the children begin. */
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
-  /** Throws before the first byte unless the payload is that of a shard that is sealed under this id. */
+  /** Throws before the first byte unless the payload comes from a shard that is sealed under this split id. */
   childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
 }
 

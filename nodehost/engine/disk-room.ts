@@ -22,7 +22,7 @@ export class DiskRoom {
   #reserve: ReserveState = "whole";
   /** The replicas that have refused a write since the disk is full, and the time of their next handover. */
   readonly #refusing = new Map<Replica, TimeMs>();
-  /** The last one is shared, because every task that waits asks for it again and again. */
+  /** The last refusal is reused, because every waiting task asks again and again. */
   #refusal: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
   constructor(ports: Pick<TurnPorts, "env" | "logDb" | "handovers">, replicas: ReadonlyMap<ShardId, Replica>) {

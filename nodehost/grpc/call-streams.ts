@@ -134,7 +134,10 @@ class CallStream implements BlockStream {
   #answers: Waiting[] = [];
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
-  /** The block whose answers come after all queued ones. Any other answer queues them, which keeps the order. */
+  /**
+   * The block whose packed answers follow all queued answers. Any other answer first queues the packed answers, which
+   * keeps the order.
+   */
   #packing: BlockAnswers | undefined;
   #open = 0;
   #lastId = 0;

@@ -128,7 +128,7 @@ export function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
     const cut = setTimeout(() => {
       server.forceShutdown();
-      // The shutdown itself ends only when every client has closed its side, which one that has vanished never does.
+      // The shutdown itself ends only when every client has closed its side, which a vanished client never does.
       resolve();
     }, 500);
     server.tryShutdown(() => {

@@ -75,7 +75,7 @@ export function roundUp(bytes: number): number {
 }
 
 /** Header fields that are known only when the frame is finished. */
-export interface FrameStamp {
+export interface FramePlace {
   readonly kind: FrameKind;
   readonly sequence: number;
   readonly startBlock: number;
@@ -143,27 +143,27 @@ export class FrameBuilder {
     this.at += value.length;
   }
 
-  finish(stamp: FrameStamp): Buffer {
+  finish(place: FramePlace): Buffer {
     const { bytes } = this;
     const { bodyOffset, trailerOffset, totalBytes } = this.#layout;
     const bodyEnd = this.at;
     bytes.fill(0, bodyEnd, trailerOffset);
     bytes.fill(0, trailerOffset + bodyOffset, totalBytes);
     const header = {
-      kind: stamp.kind,
+      kind: place.kind,
       part: FramePart.Head as FramePart,
-      sequence: stamp.sequence,
-      startBlock: stamp.startBlock,
+      sequence: place.sequence,
+      startBlock: place.startBlock,
       frameBlocks: totalBytes / WAL_BLOCK_BYTES,
       recordCount: this.#recordCount,
       bodyBytes: bodyEnd - bodyOffset,
       tocCrc: this.#crc32(bytes.subarray(FRAME_HEADER_BYTES, bodyOffset)),
       bodyCrc: this.#crc32(bytes.subarray(bodyOffset, bodyEnd)),
     };
-    this.#header(0, header, stamp.segment);
+    this.#header(0, header, place.segment);
     bytes.copyWithin(trailerOffset + FRAME_HEADER_BYTES, FRAME_HEADER_BYTES, bodyOffset);
     header.part = FramePart.Trailer;
-    this.#header(trailerOffset, header, stamp.segment);
+    this.#header(trailerOffset, header, place.segment);
     return bytes.subarray(0, totalBytes);
   }
 

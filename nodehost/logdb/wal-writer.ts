@@ -163,7 +163,7 @@ export class WalWriter {
     const spare = await this.#spare;
     if (Math.max(this.#segment?.length ?? 0, spare?.length ?? 0) <= 2 * length) return;
     const segment = await this.#segments.prepareExactly(length);
-    // The one that was ready stays empty, and is released with those before it.
+    // The spare segment stays empty, and is released with the older segments.
     if (spare !== undefined) this.#spare = undefined;
     await this.#continueIn(segment, checkpoint);
   }

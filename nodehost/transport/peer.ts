@@ -36,7 +36,7 @@ export class Peer implements ConnectionOwner {
   readonly target: Target;
   /** Set by the transport while this peer is in its list of peers to flush. */
   unflushed = false;
-  /** The same for its list of peers with a message that may wait. */
+  /** Set by the transport while this peer is in its list of peers with a message that may wait. */
   held = false;
   readonly #core: TransportCore;
   readonly #batch: MessageBatch;

@@ -70,7 +70,7 @@ export class KeyGaps {
     return gap?.to === key ? undefined : gap;
   }
 
-  /** The gap that has the key, or else one that ends at it. */
+  /** The gap that contains the key, or else a gap that ends at the key. */
   #touching(key: string): Gap | undefined {
     if (this.#ends.size === 0) return undefined;
     for (const from of this.#starts.within({ to: `${key}\0`, reverse: true })) {

@@ -10,7 +10,7 @@ import { isError } from "../kinds.js";
 export const LINKS_MAX = 8;
 /** Members of one AggregateError, so that its cause has room, too. */
 const MEMBERS_MAX = 3;
-/** Causes that are visited in search of the last one. */
+/** Maximum number of causes that are visited in search of the root cause. */
 const DEPTH_MAX = 100;
 const CODE_CHARS_MAX = 60;
 const LOGGED = { lineChars: 1_000, textChars: 10_000, stackChars: 20_000, properties: 20, propertyChars: 200 };
@@ -127,7 +127,7 @@ function messageOf(thrown: unknown): string {
   return keys.length === 0 ? what : `${what}, with the properties ${keys.join(", ")}`;
 }
 
-/** `code` and `status`, as far as it has them. */
+/** The `code` and `status` of the thrown value, if present. */
 function codesOf(thrown: unknown): (readonly [string, string | number])[] {
   const isShown = (value: unknown): value is string | number =>
     typeof value === "number" || (typeof value === "string" && value !== "");

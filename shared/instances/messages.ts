@@ -22,7 +22,7 @@ export type FromInstance =
 interface Failure {
   readonly code: ErrorCode | "";
   readonly message: string;
-  /** The message of its cause, which tells a passing failure from a lasting one. */
+  /** The message of the error's cause, which tells a transient failure from a permanent failure. */
   readonly cause?: string;
 }
 

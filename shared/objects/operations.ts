@@ -41,7 +41,7 @@ export interface ObjectRecord {
   readonly state?: unknown;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
-  /** The `version` and `seed` of its alarm, as those of a timer. */
+  /** The `version` and `seed` of the object's alarm. They mean the same as in a timer. */
   readonly wakeVersion?: number;
   readonly wakeSeed?: string;
   /** Time at which it is removed, in milliseconds since 1970. */
@@ -51,7 +51,7 @@ export interface ObjectRecord {
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
   /** For each collection, the number of rows that the export wrote in separate records. An import refuses another. */
   readonly separateRows?: Readonly<Record<string, number>>;
-  /** The same for its timers. */
+  /** The number of timers that the export wrote in separate records. An import refuses another number. */
   readonly separateTimers?: number;
   /** Name of the collection to which `rows` belong. */
   readonly collection?: string;
@@ -65,9 +65,11 @@ export interface ObjectTimer {
   readonly time: number;
   readonly command: string;
   readonly args: readonly unknown[];
-  /** In an export: the version of the type that set it. An import without one takes that of the object. */
+  /** In an export: the version of the type that set the timer. Default in an import: the version of the object. */
   readonly version?: number;
-  /** In an export: the ids of the effects that it starts derive from this. Default: its name and time. */
+  /**
+   * In an export: the string from which the timer derives the ids of its effects. Default: the timer's name and time.
+   */
   readonly seed?: string;
 }
 
@@ -85,7 +87,7 @@ export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number
   return args.length + 64 + 3 * (name.length + command.length) + (seed === undefined ? 0 : 32 + 3 * seed.length);
 }
 
-/** Without a version it has that of its object. */
+/** A row without a version has the version of its object. */
 export type EncodedRow = readonly [key: RowKey, value: Uint8Array, version?: number];
 
 /** Upper bound of the bytes that a row takes in a page. */
@@ -156,7 +158,9 @@ export interface FailingTask {
   readonly dueMs: number;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
-  /** Set if a newer version has stored it or changed its object. It runs when the hosts have that version. */
+  /**
+   * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
+   */
   readonly awaitsVersion?: true;
   /**
    * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
@@ -190,7 +194,7 @@ export interface IndexStatus {
   readonly failed: number;
   /** The error of the first of these. */
   readonly error: string;
-  /** The same for each index, with its own version if it has one. Absent below feature level 4. */
+  /** These figures for each index, with the version of the index if it has one. Absent below feature level 4. */
   readonly each?: readonly {
     readonly name: string;
     readonly version?: number;
@@ -272,7 +276,9 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly failures?: number;
   /** Time of the next run, in milliseconds since 1970. Absent for a call, and if it is stopped or awaits a version. */
   readonly dueMs?: number;
-  /** Set if a newer version has stored it or changed its object. It runs when the hosts have that version. */
+  /**
+   * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
+   */
   readonly awaitsVersion?: true;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
@@ -351,11 +357,11 @@ export interface ObjectInspection {
   readonly wakeAt?: number;
   /** Time at which it is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
-  /** Its first 100 timers by name. Absent if there are none. */
+  /** The object's first 100 timers by name. Absent if there are none. */
   readonly timers?: readonly ObjectTimer[];
   /** Set if it has more timers than these. */
   readonly hasMoreTimers?: true;
-  /** Its first 100 unfinished effects. Absent if there are none. */
+  /** The object's first 100 unfinished effects. Absent if there are none. */
   readonly effects?: readonly OpenEffect[];
   /** Number of all unfinished effects. Absent if there are none. */
   readonly effectCount?: number;
@@ -367,7 +373,9 @@ export interface ObjectInspection {
   readonly failing: readonly ObjectFailure[];
   /** Number of all such tasks. */
   readonly failingCount: number;
-  /** Its last 100 effects that have failed for good without `failed`, newest first. Absent if there are none. */
+  /**
+   * The object's last 100 effects that have failed for good without `failed`, newest first. Absent if there are none.
+   */
   readonly givenUp?: readonly ObjectFailure[];
   /** Number of all such effects that are still listed. Absent if there are none. */
   readonly givenUpCount?: number;
@@ -495,13 +503,16 @@ export const OPERATIONS = {
     isOpenToBrowsers: true,
     parse: parseFollow,
   }),
-  /** A call that an effect makes. The answer is that of the object. */
+  /** A call that an effect makes. The operation returns the object's answer. */
   inside: operation<InsideMessage, unknown>({
     role: "admin",
     parse: parseInside,
     encode: (message) => writeInsideMessage(new ValueWriter(), message).finish(),
   }),
-  /** Has the runner take an object first if it has expired, and resolves when that is done. Hosts before 0.4 lack it. */
+  /**
+   * Makes the runner handle an expired object before other tasks, and resolves when that is done. Hosts before 0.4 lack
+   * this operation.
+   */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** An entry with messages of another shard. */
   deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
@@ -611,7 +622,7 @@ export const OPERATIONS = {
   /** Ends the pause of a copy from a backup. */
   resume: operation<undefined, undefined>({ role: "admin", level: 3, parse: () => undefined }),
 
-  /** The three orders of a split (split.ts). Repeat this one until it tells the sealed index. */
+  /** The three orders of a split (split.ts). Repeat `freeze` until it returns the sealed index. */
   freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
   /** Opens a child, or the parent of an aborted split. A `freeze` of this split that arrives later does nothing. */
   thaw: operation<SplitOrder, undefined>({ role: "admin", level: 4, parse: fields(splitOrderOf) }),

@@ -58,7 +58,7 @@ Object.defineProperty(Refusal, Symbol.hasInstance, {
 });
 
 /**
- * True if the error is a `Refusal`, and has `code` if that is given. It also recognizes those of other copies of the
+ * True if the error is a `Refusal`, and has `code` if that is given. It also recognizes refusals of other copies of the
  * package.
  */
 export function isRefusal(error: unknown, code?: string): error is Refusal {

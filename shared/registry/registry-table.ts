@@ -49,7 +49,7 @@ export class RegistryTable {
     return this.#creatingKeyspaces;
   }
 
-  /** The one of several keyspaces that clients use if they name none. */
+  /** The keyspace that clients use if there are several and they name none. */
   get defaultKeyspace(): string | undefined {
     return this.#defaultKeyspace;
   }

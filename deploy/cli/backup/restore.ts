@@ -38,14 +38,14 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** True if some masters lack the backup, so that its directory is not a shared one. */
+/** True if some masters lack the backup, so that the backup's directory is not shared. */
 async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
   // The order itself says what is wrong with a directory that the masters cannot list.
   const listed = await admin.backups.list(directory).catch(() => []);
   return listed.some(({ masterId }) => masterId !== undefined);
 }
 
-/** Hosts read a backup in a shared directory themselves. Any other one is sent to them. */
+/** Hosts read a backup in a shared directory themselves. Any other backup is sent to the hosts. */
 async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
   const options = { dryRun: isDryRun(flags), ...audit(flags) };

@@ -42,7 +42,10 @@ function listedHere(flag: string, configPath: string | undefined): readonly stri
   throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
 }
 
-/** The directory of one machine of several has no socket. It stands for the masters in the settings of its deployment. */
+/**
+ * In a deployment of several machines, a directory has no socket. Returns the masters in the settings of its
+ * deployment.
+ */
 function mastersOfDirectory(data: string, configPath: string | undefined): readonly string[] {
   const deploymentId = clusterIdOf(data);
   if (deploymentId === undefined) return [masterSocketOf(data)];

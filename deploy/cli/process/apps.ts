@@ -106,7 +106,7 @@ function commonJsAdvice(path: string, error: unknown): string {
 
 /**
  * The app of a module that exports definitions made by `defineObject`; undefined if it exports none. The app has the
- * name that the module exports as `app`, or else that of the file. Throws DL_ERR_APP_INVALID.
+ * name that the module exports as `app`, or else the name of the file. Throws DL_ERR_APP_INVALID.
  */
 function objectAppOf(namespace: object, path: string, named?: string): App | undefined {
   const definitions = Object.values(namespace).filter(isObjectDefinition);

@@ -9,7 +9,7 @@ import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
 /** Maximum delay of the start by a master that does not answer. */
 const ASK_MS = 2_000;
 
-/** What a waiting master says about itself: its Raft address, as that of a spare, or of an empty directory. */
+/** What a waiting master says about itself: its Raft address, and whether it is a spare or has an empty directory. */
 type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
 
 /**

@@ -30,7 +30,7 @@ export function inlineNames({ code, mappings }: Mapped): Mapped {
   return { code: lines.join("\n"), mappings: mapped.join(";") };
 }
 
-/** Moves what follows each of the columns. A segment begins with its distance from the one before, times two. */
+/** Moves the segments after each of the columns. A segment begins with twice its distance from the previous segment. */
 function shifted(segments: string, columns: readonly number[]): string {
   let column = 0;
   return segments.replace(/(?<=^|,)[g-z0-9+/]*[A-Za-f]/g, (digits) => {

@@ -86,7 +86,7 @@ async function bundle(entry: string): Promise<string> {
   const folder = dirname(entry);
   try {
     const { outputFiles } = await build({
-      // An ES module has a fixed list of exports, which would lack those of `export *` from a package.
+      // An ES module has a fixed list of exports, which would lack the names that `export *` takes from a package.
       stdin: { contents: `export * as exported from ${JSON.stringify(entry)};`, resolveDir: folder, sourcefile: FRONT },
       absWorkingDir: folder,
       outfile: "bundle.js",

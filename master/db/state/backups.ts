@@ -16,7 +16,7 @@ export interface BackupRecord {
   readonly startedAtMs: number;
   /** 0 while it runs. */
   readonly endedAtMs: number;
-  /** Why it is not complete; "" if it is, or still runs. */
+  /** Why the backup is incomplete. Empty if the backup is complete or still running. */
   readonly error: string;
 }
 
@@ -29,7 +29,7 @@ export interface BackupScheduleRecord {
 
 export interface BackupHistory {
   readonly running: BackupRecord | undefined;
-  /** The last one that has ended, in whichever way. */
+  /** The last backup that has ended, complete or not. */
   readonly last: BackupRecord | undefined;
   readonly lastComplete: BackupRecord | undefined;
   /** When the last failure ended; 0 = never. */
@@ -58,7 +58,7 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
   const { id, directory, error } = c.backup;
   const backup = { ...c.backup, id: clip(id), directory: clip(directory), error: clip(error) };
   if (backup.endedAtMs === 0) return backup.id === history.last?.id ? history : { ...history, running: backup };
-  // The one that was running is the latest whatever its time is, because the clock may have been set back.
+  // The backup that was running is the latest whatever its time is, because the clock may have been set back.
   const wasRunning = backup.id === history.running?.id;
   const follows = (other: BackupRecord | undefined): boolean =>
     wasRunning || other === undefined || other.startedAtMs <= backup.startedAtMs;

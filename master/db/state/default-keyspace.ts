@@ -1,5 +1,6 @@
 /**
- * The keyspace of clients that name none: the only one, or the one that was last the only one. Copies do not count.
+ * The default keyspace, for clients that name no keyspace. It is the last keyspace to have been the only one.
+ * Copies do not count.
  *
  * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters would not apply the same.
  */
@@ -18,7 +19,7 @@ export function rememberOnlyKeyspace(state: MasterState): void {
   if (only !== undefined && others.length === 0 && supports(state, "commandsOf04")) state.lastOnlyKeyspace = only;
 }
 
-/** The one that clients use among several. Undefined if there is none, or if they have no choice to make. */
+/** The default among several keyspaces. Undefined if there is no default, or at most one keyspace. */
 export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
   const names = ordinaryNames(db);
   return names.length > 1 && names.includes(db.lastOnlyKeyspace) ? db.lastOnlyKeyspace : undefined;
@@ -34,7 +35,7 @@ export function defaultAfterCreation(db: MasterView, name: string): string[] {
   return name === db.lastOnlyKeyspace ? [`new clients that name no keyspace use ${name} again`] : [];
 }
 
-/** The same for a deletion. */
+/** What the deletion of a keyspace means for clients that name none, as lines of a plan. */
 export function defaultAfterDeletion(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (!names.includes(name)) return [];

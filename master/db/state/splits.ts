@@ -48,7 +48,7 @@ export interface SlotBounds {
 
 export interface SplitChild extends SlotBounds {
   readonly shardId: ShardId;
-  /** That of the parent, with new replica ids. */
+  /** The membership of the parent, with new replica ids. */
   readonly membership: Membership;
   readonly places: readonly ReplicaPlace[];
 }
@@ -62,7 +62,7 @@ export interface Growth {
   readonly wanted: number | "auto";
   /** The operator has accepted long pauses on the way to `wanted`. */
   readonly allowsPause: boolean;
-  /** Splits that were aborted since the last one that was published, and the time of the last of them. */
+  /** Number of splits that were aborted since the last published split, and the time of the last abort. */
   readonly failures: number;
   readonly failedAtMs: number;
 }

@@ -50,7 +50,7 @@ export interface MasterView {
   readonly snapshotRate: number;
   /** Undefined: no operator has set any. */
   readonly shardDefaults: ShardDefaults | undefined;
-  /** The last one that began; it may be over. */
+  /** The last replacement of a master that began. It may have ended. */
   readonly masterReplacement: MasterReplacement | undefined;
   readonly scheduler: Scheduler;
   readonly backups: BackupHistory;

@@ -32,7 +32,7 @@ export class BackupResults {
     return this.#pending.length > 0 && supports(this.#store, "recordBackup");
   }
 
-  /** Resolves when shard 0 has it, or has not taken it for now. */
+  /** Resolves when shard 0 has stored the record, or when this attempt to store the record has failed. */
   record(backup: BackupRecord): Promise<void> {
     const ended = this.#pending.filter(({ endedAtMs }) => endedAtMs > 0);
     const lastComplete = ended.findLast(({ error }) => error === "");

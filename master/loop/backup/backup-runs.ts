@@ -21,7 +21,7 @@ export interface BackupEntry {
 }
 
 export interface Manifest {
-  /** The name of its run. A download has it only here. */
+  /** Name of the backup's directory. A download has no directory on the master, so this is its only record. */
   readonly id?: string;
   readonly deploymentId: number;
   readonly mastersOnly: boolean;

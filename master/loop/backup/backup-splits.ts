@@ -31,7 +31,7 @@ export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
   return [...[...before.splits.values()].filter(isSplitOpen), ...[...after.splits.values()].filter(hasBegun)];
 }
 
-/** Fails the exports that these splits make unfit: that of shard 0, and those of parents and children. */
+/** Fails the exports that these splits make unusable: the exports of shard 0, of the parents and of the children. */
 export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
   const isPart = ({ shardId, children }: SplitRecord): boolean =>
     [MASTER_SHARD, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);

@@ -29,7 +29,10 @@ import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
 export interface BackupOptions {
   /** An absolute path. */
   readonly directory: string;
-  /** True if it is the setting `backupDir`. The backups in that of the other masters then count among those to keep. */
+  /**
+   * True if the directory is the setting `backupDir`. The backups in the `backupDir` of the other masters then count
+   * towards the number to keep.
+   */
   readonly isBackupDir?: boolean;
   /** Number of complete runs of this kind to keep, including this one. */
   readonly keep: number;

@@ -38,7 +38,7 @@ export interface LostMember {
   readonly why: string;
   /** Its host is silent. The replica may still run without being visible to the masters. */
   readonly silent: boolean;
-  /** It is known to run with its data. */
+  /** The member is known to run with its data. */
   readonly runs: boolean;
 }
 
@@ -67,7 +67,7 @@ export interface NoLoss {
 
 const NOBODY: ReadonlySet<HostId> = new Set();
 
-/** The hosts to ask before the loss of a shard is judged: those of its members that do not report. */
+/** The hosts to ask before a shard is declared lost: the hosts of its members that do not report. */
 export function silentMemberHosts({ db, detector, image }: PlanView, shardId: ShardId): HostId[] {
   const fresh = (hostId: HostId): boolean => detector.hosts.get(hostId)?.fresh === true;
   if (image.leaderOf(shardId, fresh) !== undefined) return [];

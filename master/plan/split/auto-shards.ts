@@ -2,7 +2,8 @@
  * The policy of `--shards auto`: which shard of a keyspace should be split now, and why.
  *
  * Shards are never merged, so it must come to rest, and must not act on what passes:
- * - It looks at the number of hosts and at sizes, never at load. The load may be that of one key, which no split divides.
+ * - It looks at the number of hosts and at sizes, never at load. The load may come from one key, which no split
+ *   divides.
  * - A host counts only when it has been up for `calmMs`.
  * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
  *

@@ -67,7 +67,7 @@ export function orderHalving(view: PlanView, wish: SplitWish): OrderedSplit {
 export interface GrowthForecast {
   readonly obstacle: Obstacle | undefined;
   readonly lines: readonly string[];
-  /** Why it needs the consent of an operator; empty if it does not. */
+  /** Why the split needs the consent of an operator. Empty if no consent is needed. */
   readonly against: string;
 }
 

@@ -42,7 +42,7 @@ export interface OrderedSplit {
   readonly expectedPauseMs: number;
   /** Description of what will happen. */
   readonly lines: readonly string[];
-  /** Why it needs the consent of an operator; empty if it does not. */
+  /** Why the split needs the consent of an operator. Empty if no consent is needed. */
   readonly against: string;
 }
 

@@ -38,7 +38,7 @@ export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId
   );
 }
 
-/** The parent of one of these shards, if only it knows their slots. */
+/** The parent of one of these shards, if only that parent knows the slots of its children. */
 export function unknownParentOf({ db, image }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {
     if (tombstone || retirementOf(db, shardId) !== undefined) continue;

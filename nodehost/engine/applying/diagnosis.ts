@@ -17,7 +17,10 @@ import { LATE_MS } from "./apply-delay.js";
 export const STALLED_MS = 2_000;
 /** A replica that stands at an entry for this long without being stalled is stuck. */
 const STUCK_MS = 5_000;
-/** A replica is slow if its entries wait `SLOW_FACTOR` times as long as those of another voter, and well at half. */
+/**
+ * A replica is slow if its entries wait `SLOW_FACTOR` times as long as another voter's entries. It has recovered below
+ * half that factor.
+ */
 const SLOW_FACTOR = 4;
 /** A slow replica counts as well after this time without a late entry, because an idle one gives no evidence. */
 const SLOW_FORGET_MS = 10_000;

@@ -9,7 +9,7 @@
 
 /** With fewer calls under way, new ones leave at once. */
 const BUSY_CALLS = 8;
-/** This many are worth a message of their own. */
+/** This many calls are worth a message of their own. */
 const ENOUGH_CALLS = 128;
 const WAIT_MAX_MS = 10;
 /** A call hangs when it has been open for this long. */
@@ -26,7 +26,7 @@ export class Gathering {
     if (latencyMs < this.#shortestSinceMs) this.#shortestSinceMs = latencyMs;
   }
 
-  /** Ends a period, at whose end this many calls hang. */
+  /** Starts a new measuring period. `hanging` is the number of calls that have been open longer than `HANGING_MS`. */
   tick(hanging: number): void {
     this.#hanging = hanging;
     if (this.#shortestSinceMs < Number.POSITIVE_INFINITY) this.#shortestMs = this.#shortestSinceMs;

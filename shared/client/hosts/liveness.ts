@@ -37,7 +37,9 @@ export class Liveness {
     this.#onSilent = onSilent;
   }
 
-  /** True until the host is heard again. Asking pings a silent host, so one that nobody needs costs nothing. */
+  /**
+   * True until the host is heard again. Only this call pings a silent host, so a host that nobody needs costs nothing.
+   */
   isSilent(): boolean {
     if (this.#isSilent && performance.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
     return this.#isSilent;

@@ -42,12 +42,12 @@ export interface ObjectReply extends ObjectAnswer {
   readonly leader?: KnownLeader;
 }
 
-/** The calls of a block share its deadline, which is that of the first. The others lose at most this much time. */
+/** All calls of a block get the deadline of the first call. The later calls lose at most this much time. */
 const DEADLINE_SLACK_MS = 10;
 
 /**
  * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
- * also those of refused calls.
+ * even for refused calls.
  */
 export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   readonly shardId: ShardId;

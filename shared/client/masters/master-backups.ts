@@ -26,7 +26,7 @@ export interface ListedBackup {
   /** "running", "complete", "downloaded", "failed" (it lacks shards, or they do not fit together) or "interrupted". */
   readonly state: string;
   readonly mastersOnly: boolean;
-  /** Number of shards that it has, and that it should have (0 if it does not say). Shard 0 counts. */
+  /** Number of shards that the backup has, and should have (0 if unknown). Shard 0 counts. */
   readonly saved: number;
   readonly shards: number;
   /** Replica id of a master that has it, if others do not. */

@@ -44,7 +44,9 @@ interface OpenId {
   newer: OpenId | undefined;
 }
 
-/** One command, over all its ids. As a `Settler` it takes the end of the attempts with its present id. */
+/**
+ * One command, across all its call ids. As a `Settler` it receives the outcome of the attempts under the present id.
+ */
 class Command<T> implements Settler<T> {
   readonly #ids: CallIds;
   readonly #shardId: ShardId;

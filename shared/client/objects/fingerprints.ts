@@ -53,7 +53,7 @@ export class Fingerprints {
     return undefined;
   }
 
-  /** The slot that has this name, or the free one for it. */
+  /** The slot that has this name, or else the free slot where the name belongs. */
   #slotOf(first: number, second: number): number {
     const slots = this.#slots;
     let at = ((second >>> 0) * SLOT_WORDS) % slots.length;

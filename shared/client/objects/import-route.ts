@@ -63,7 +63,7 @@ async function storedAnswer(
 }
 
 /**
- * For the other operations of an import. One that names a key goes to the successor that has it. The rest only check
+ * For the other operations of an import. An operation with a key goes to the key's successor. The rest only check
  * something against the definitions, which any successor can do.
  */
 export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {

@@ -13,7 +13,8 @@ export type { ObjectOptions };
 export interface HandleOptions extends ObjectOptions {
   /**
    * Makes the calls and watches in the name of this user, whom `authorize` and the context get as `caller`. The client
-   * needs role web, which that of `open` has. `undefined` is refused: leave the option out to call in the client's name.
+   * needs role web, as the client of `open` has. `undefined` is refused: leave the option out to call in the client's
+   * name.
    */
   readonly caller?: string;
 }
@@ -44,7 +45,7 @@ export function checkObjectOptions(options: ObjectOptions, names = NAMES): Objec
   return { ...options, timeoutMs: options.timeoutMs && Math.ceil(options.timeoutMs) };
 }
 
-/** The same for a client, which also takes `caller`. */
+/** Checks the options of a client's handle, which also takes `caller`. */
 export function checkHandleOptions(options: HandleOptions): HandleOptions {
   const checked = checkObjectOptions(options, [...NAMES, "caller"]);
   callerIn(options);

@@ -17,7 +17,7 @@ const FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
   timers: ["type", "key", "timers"],
 };
 
-/** Gives a warning about the record at `place`, unless one with this text was given. */
+/** Gives a warning about the record at `place`, unless a warning with this text was already given. */
 export type Warn = (place: string, text: string) => void;
 
 export function isGiven(value: unknown): boolean {

@@ -71,7 +71,7 @@ export class SlotMap {
   /** The shard that has a key now, under the name of the keyspace that `shardId` has or had. */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
-  /** True if the shard was split, so that `locate` names one that goes on with its history. */
+  /** True if the shard was split, so that `locate` names a successor, which continues the shard's history. */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
   /** Each answer waits up to `timeoutMs` for the registry to learn of the split. */

@@ -18,7 +18,7 @@ export function wasSplit(error: unknown): boolean {
   return hasReason(error, "wasSplit");
 }
 
-/** Asks all these shards at once, and the successors in place of one that was split. */
+/** Asks all these shards at once, and the successors in place of a shard that was split. */
 export async function askEach<T>(
   successors: Successors,
   shardIds: readonly ShardId[],

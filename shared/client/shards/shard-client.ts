@@ -294,7 +294,7 @@ export class ShardClient {
     if (isRegistry(this.#route)) this.#route.checkHost?.();
   }
 
-  /** The host that the registry follows is one that this client reaches, if it reaches any. */
+  /** If this client reaches any host, it reaches the host that the registry follows. */
   #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
     const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
     const all = new Set(followed === undefined ? hosts : [...hosts, this.host(followed)]);

@@ -193,7 +193,10 @@ export class ShardRegistry {
     this.#hurry?.abort();
   }
 
-  /** Tells the deployment as soon as it is known, and each later one. Returns the function that ends this. @internal */
+  /**
+   * Calls the listener when the deployment is known, and whenever it changes. Returns the function that unsubscribes.
+   * @internal
+   */
   followDeployment(listener: DeploymentListener): () => void {
     this.#listeners.add(listener);
     if (this.#finder.deploymentId !== 0) listener(this.#finder.deploymentId, false);
