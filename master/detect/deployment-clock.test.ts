@@ -26,7 +26,7 @@ test("silent hosts are forgotten", () => {
   assert.equal(clock.time(100_000), NOON + HOUR);
 });
 
-test("the first host that a new master hears does not set the time, unless it stays alone", () => {
+test("the first host of a new deployment does not set the time, unless it stays alone", () => {
   const clock = new DeploymentClock();
   clock.observe("a", { clockMs: NOON + HOUR }, 0);
   assert.equal(clock.time(100), 0);
@@ -41,10 +41,66 @@ test("hosts that join outvote the clock of one that was alone", () => {
   assert.equal(clock.time(6_000), NOON + 6_000);
 });
 
+/** A master whose shards have members on these hosts. The letter of a host is its machine. */
+function withMembers(...hostIds: string[]) {
+  const placed = (hostId: string) => ({ hostId, raftAddress: `machine-${hostId[0]}:${7000 + hostId.length}` });
+  const clock = new DeploymentClock({ members: () => hostIds.map(placed) });
+  /** The hosts report with these errors of their clocks. Returns the error of the time; undefined if there is none. */
+  const errorAt = (nowMs: number, errors: Record<string, number>): number | undefined => {
+    for (const [hostId, errorMs] of Object.entries(errors)) {
+      clock.observe(hostId, { ...placed(hostId), clockMs: NOON + nowMs + errorMs }, nowMs);
+    }
+    const timeMs = clock.time(nowMs);
+    return timeMs === 0 ? undefined : timeMs - NOON - nowMs;
+  };
+  return { clock, errorAt };
+}
+
+test("one machine of several never sets the time, however many hosts it has, and of two the earlier counts", () => {
+  const { errorAt } = withMembers("a", "a2", "a33", "b", "c");
+  const ahead = { a: HOUR, a2: HOUR, a33: HOUR };
+  assert.deepEqual([errorAt(0, ahead), errorAt(HOUR, ahead)], [undefined, undefined]);
+  assert.equal(errorAt(HOUR + 1, { b: 0 }), 0);
+});
+
+test("the hosts of a single machine have a time without the one that is silent", () => {
+  const { errorAt } = withMembers("a", "a2", "a33");
+  assert.deepEqual([errorAt(0, { a: 7 }), errorAt(4_000, { a: 7 })], [undefined, 7]);
+});
+
+for (const stepMs of [HOUR, -HOUR]) {
+  test(`a step of ${stepMs} ms on two of five machines is never followed, even while two others are silent`, () => {
+    const { errorAt } = withMembers("a", "b", "c", "d", "e");
+    assert.equal(errorAt(0, { a: 0, b: 0, c: 0, d: 0, e: 0 }), 0);
+    for (let nowMs = 0; nowMs < 3 * STEP_WAIT_MS; nowMs += 30_000) {
+      assert.equal(errorAt(nowMs, { a: stepMs, b: stepMs, c: 0 }), 0);
+    }
+  });
+}
+
+test("a second machine corrects the first one in the reply to its first report, also under a new master", () => {
+  const { errorAt } = withMembers("a");
+  assert.deepEqual([errorAt(0, { a: HOUR }), errorAt(5_000, { a: HOUR })], [undefined, HOUR]);
+  assert.equal(errorAt(5_001, { b: 0 }), 0);
+  const next = new DeploymentClock();
+  next.observe("a", { clockMs: NOON + HOUR, timeMs: NOON + HOUR }, 0);
+  for (const hostId of ["b", "c"]) next.observe(hostId, { clockMs: NOON }, 0);
+  assert.equal(next.time(0), NOON);
+});
+
+test("a master's own clock is replaced only if it is far from the time of the deployment", () => {
+  const { clock, errorAt } = withMembers("a", "b", "c");
+  assert.equal(clock.checked(NOON + HOUR, 0), NOON + HOUR, "there is no time yet");
+  errorAt(0, { a: 0, b: 0, c: 0 });
+  const checked = [HOUR, -HOUR, 500].map((errorMs) => clock.checked(NOON + errorMs, 0));
+  assert.deepEqual(checked, [NOON, NOON, NOON + 500]);
+});
+
 /** Hosts that report once a second, and take the time of the replies. */
 function deployment(hosts: number, wrongMs = 0) {
   const steps: string[] = [];
-  const master = (): DeploymentClock => new DeploymentClock(({ kind, stepMs }) => steps.push(`${kind} ${stepMs}`));
+  const master = (): DeploymentClock =>
+    new DeploymentClock({ onStep: ({ kind, stepMs }) => steps.push(`${kind} ${stepMs}`) });
   /** `errorMs` is that of the hosts' time; `lostMs` is what the master's steady clock has missed. */
   const state = { clock: master(), nowMs: 0, lostMs: 0, wrongMs, errorMs: undefined as number | undefined };
   const run = (ms: number): number | undefined => {

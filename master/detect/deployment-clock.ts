@@ -1,17 +1,25 @@
 /**
- * The time on which all hosts agree: the median of their clocks. A host or master with a wrong clock does not matter,
- * as long as most hosts have a right one.
+ * The time on which all hosts agree: the median of their machines' clocks (shared/codec/clock-votes.ts). A host or
+ * master with a wrong clock does not matter, as long as most machines have a right one.
+ *
+ * Invariant: the time begins at, and steps forward to, only what most machines have reached. Machines with members of
+ * shards count even while they are silent, so no timeout makes the clock of the first machine after a power cut trusted.
  *
  * A wrong time server makes all clocks step together. Following it forward cannot be undone, because the time of a
  * shard never goes back. So after a large step the time goes on by the steady clock, and follows only a step that
  * lasts. A new leader of the masters continues from the time that the hosts have from the last one.
  */
+import { type ClockRange, countVotes } from "../../shared/codec/clock-votes.js";
+import { machineOf, type Placed } from "../../shared/codec/host-port.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
 /** The median is cached for this long, because computing it for every report is too expensive with many hosts. */
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
-/** `time` returns 0 until this many hosts have reported their clocks, or `WAIT_MAX_MS` after the first report. */
+/**
+ * `time` returns 0 until this many hosts have reported their clocks, or `WAIT_MAX_MS` after the first report: a new
+ * deployment does not know its machines yet. With fewer machines than this, one that joins may outvote the others.
+ */
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
 /** Smaller steps are followed at once. Delayed reports look like them, and call ids have a margin for them. */
@@ -20,7 +28,7 @@ const STEP_MS = 10_000;
 export const STEP_WAIT_MS = 300_000;
 
 /** The times in a host's report, in milliseconds since 1970. 0 or absent if the host does not report them. */
-export interface ReportedClock {
+export interface ReportedClock extends Placed {
   /** The clock of its machine. */
   readonly clockMs?: number | undefined;
   /** The time that it has from the masters. */
@@ -36,24 +44,38 @@ export interface ClockStep {
 
 /** All offsets are a time minus the steady time of this master. */
 interface Clock {
+  readonly machine: string;
   readonly machineOffsetMs: number;
   readonly agreedOffsetMs: number | undefined;
   readonly heardMs: TimeMs;
 }
 
+interface Member extends Placed {
+  readonly hostId: HostId;
+}
+
+export interface DeploymentClockOptions {
+  /** The hosts that have members of shards, and were not removed. */
+  readonly members?: () => readonly Member[];
+  readonly onStep?: (step: ClockStep) => void;
+  /** There is only one host, so no other clock is worth waiting for. */
+  readonly isAlone?: boolean | undefined;
+}
+
 export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
+  readonly #members: () => readonly Member[];
   readonly #onStep: (step: ClockStep) => void;
   readonly #waitMaxMs: number;
   #offsetMs: number | undefined;
-  /** The time rests on so few clocks that further hosts may outvote it. */
-  #isProvisional = true;
+  /** The highest number of machines on which the time has rested. */
+  #machines = 0;
   #held: { readonly stepMs: number; readonly sinceMs: TimeMs } | undefined;
   #dueMs: TimeMs = 0;
   #firstHeardMs: TimeMs = Number.POSITIVE_INFINITY;
 
-  /** `isAlone`: there is only one host, so no other clock is worth waiting for. */
-  constructor(onStep: (step: ClockStep) => void = () => {}, isAlone = false) {
+  constructor({ members = () => [], onStep = () => {}, isAlone = false }: DeploymentClockOptions = {}) {
+    this.#members = members;
     this.#onStep = onStep;
     this.#waitMaxMs = isAlone ? 0 : WAIT_MAX_MS;
   }
@@ -63,40 +85,60 @@ export class DeploymentClock {
     return this.#held?.stepMs ?? 0;
   }
 
-  observe(hostId: HostId, { clockMs = 0, timeMs = 0 }: ReportedClock, nowMs: TimeMs): void {
+  observe(hostId: HostId, report: ReportedClock, nowMs: TimeMs): void {
+    const { clockMs = 0, timeMs = 0 } = report;
     if (clockMs <= 0) return;
     this.#firstHeardMs = Math.min(this.#firstHeardMs, nowMs);
+    // The reply to this report must already have the time that its vote decides.
+    if (this.#machines < CLOCKS_MIN && !this.#clocks.has(hostId)) this.#dueMs = Math.min(this.#dueMs, nowMs);
     const agreedOffsetMs = timeMs > 0 ? timeMs - nowMs : undefined;
-    this.#clocks.set(hostId, { machineOffsetMs: clockMs - nowMs, agreedOffsetMs, heardMs: nowMs });
+    const machine = machineOf(report) || hostId;
+    this.#clocks.set(hostId, { machine, machineOffsetMs: clockMs - nowMs, agreedOffsetMs, heardMs: nowMs });
   }
 
-  /** Milliseconds since 1970; 0 while too few hosts have reported their clocks. Only the leader calls it. */
+  /** Milliseconds since 1970; 0 while too few machines have reported their clocks. Only the leader calls it. */
   time(nowMs: TimeMs): number {
     if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + this.#waitMaxMs) return 0;
-    if (this.#offsetMs === undefined || nowMs >= this.#dueMs) {
+    if (nowMs >= this.#dueMs) {
       this.#review(nowMs);
       this.#dueMs = nowMs + MEDIAN_EVERY_MS;
     }
     return this.#offsetMs === undefined ? 0 : Math.floor(this.#offsetMs + nowMs);
   }
 
+  /** The wall clock of this master, or the time of the deployment if that shows the wall clock to be wrong. */
+  checked(wallClockMs: number, nowMs: TimeMs): number {
+    const timeMs = this.time(nowMs);
+    return timeMs === 0 || isSmall(timeMs - wallClockMs) ? wallClockMs : timeMs;
+  }
+
   #review(nowMs: TimeMs): void {
     for (const [hostId, { heardMs }] of this.#clocks) if (nowMs - heardMs > FORGET_MS) this.#clocks.delete(hostId);
     const clocks = [...this.#clocks.values()];
-    const machinesMs = median(clocks.map(({ machineOffsetMs }) => machineOffsetMs));
-    if (machinesMs === undefined) return;
-    const agreedMs = median(clocks.flatMap(({ agreedOffsetMs }) => agreedOffsetMs ?? []));
+    if (clocks.length === 0) return;
+    const silent = this.#members()
+      .filter(({ hostId }) => !this.#clocks.has(hostId))
+      .map((host) => ({ machine: machineOf(host), offsetMs: undefined }));
+    const count = (offsetOf: (clock: Clock) => number): ClockRange =>
+      countVotes([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
+    const range = count(({ machineOffsetMs }) => machineOffsetMs);
+    const agreedMs = agreedOf(clocks);
     // After a long pause another master may have led meanwhile.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      this.#offsetMs = agreedMs;
-      this.#isProvisional = false;
+      // Machines that the last leader never heard may outvote its time.
+      this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
+      this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;
     }
-    const stepMs = machinesMs - (this.#offsetMs ?? machinesMs);
-    const isOutvoted = this.#isProvisional && clocks.length >= CLOCKS_MIN;
-    if (isOutvoted) this.#isProvisional = false;
+    const offsetMs = this.#offsetMs ?? range.fromMs;
+    if (!Number.isFinite(offsetMs)) return;
+    const isOutvoted = this.#machines < CLOCKS_MIN && range.machines > this.#machines;
+    this.#machines = Math.max(this.#machines, range.machines);
     // If the hosts see no step, the steady clock of this master has stood still, as in a suspended machine.
-    const isOwnStep = agreedMs !== undefined && isSmall(machinesMs - agreedMs);
+    const isOwnStep =
+      agreedMs !== undefined && !isSmall(agreedMs - offsetMs) && isSmall(within(range, agreedMs) - agreedMs);
+    const machinesMs = within(range, isOwnStep ? agreedMs : offsetMs);
+    const stepMs = machinesMs - offsetMs;
     if (!isSmall(stepMs) && !isOutvoted && !isOwnStep && this.#holds(stepMs, nowMs)) return;
     this.#offsetMs = machinesMs;
     if (this.#held !== undefined)
@@ -117,6 +159,15 @@ function isSmall(stepMs: number): boolean {
   return Math.abs(stepMs) <= STEP_MS;
 }
 
-function median(values: number[]): number | undefined {
-  return values.sort((a, b) => a - b)[(values.length - 1) >> 1];
+/** While machines are silent, the time moves only as far as the others prove it wrong. */
+function within({ fromMs, toMs }: ClockRange, offsetMs: number): number {
+  return Math.min(Math.max(offsetMs, fromMs), toMs);
+}
+
+/** The median of the times that hosts have from the masters. Undefined if none has one. */
+function agreedOf(clocks: readonly Clock[]): number | undefined {
+  const votes = clocks.flatMap(({ machine, agreedOffsetMs: offsetMs }) =>
+    offsetMs === undefined ? [] : { machine, offsetMs },
+  );
+  return votes.length === 0 ? undefined : countVotes(votes).fromMs;
 }

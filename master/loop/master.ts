@@ -11,7 +11,7 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
-import type { Command } from "../db/index.js";
+import type { Command, HostRecord } from "../db/index.js";
 import {
   type ClockStep,
   DeploymentClock,
@@ -192,17 +192,18 @@ export class Master {
     const access = { tls: options.mutualTls };
     this.peers = new MasterPeers(() => this.members().filter((member) => member.replicaId !== replicaId), access);
     this.certificates = new MasterCertificates(env, mutualTls, this.peers);
-    this.backups = new BackupOperations({ env, store, access, peers: this.peers, view: () => this.loop.view() });
+    this.clock = deploymentClockOf(store, options);
+    const view = () => this.loop.view();
+    this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
     const ask = options.askHost ?? askOverApi(access);
     this.silentHosts = new SilentHosts({ env, detector, ask, onChange: () => this.loop.poke() });
     const source = options.states ?? hostStates(access);
-    this.scrubber = new Scrubber({ env, view: () => this.loop.view(), commit, source });
+    this.scrubber = new Scrubber({ env, view, commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
     const { loopLagMs } = timing;
     const masterId = `${replicaId}-${env.random.hex(4)}`;
     const onDown = (): void => this.loop.poke();
     this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
-    this.clock = new DeploymentClock((step) => reportClockStep(store, env, step), isAlone);
     this.#ingest = new Ingest({
       clock: this.clock,
       downAfterMs: timing.downMs,
@@ -331,6 +332,14 @@ export class Master {
       env.logger.debug({ error: errorText(error) }, "could not publish the registry; retrying");
     }
   }
+}
+
+function deploymentClockOf(store: Store, { env, isAlone }: MasterOptions): DeploymentClock {
+  const members = (): HostRecord[] => {
+    const { hosts, placedCounts } = store.view();
+    return [...hosts.values()].filter(({ hostId, removed }) => !removed && placedCounts.has(hostId));
+  };
+  return new DeploymentClock({ members, isAlone, onStep: (step) => reportClockStep(store, env, step) });
 }
 
 /** Tells the operator, in the log and as an event, what the masters do about a step of the hosts' clocks. */

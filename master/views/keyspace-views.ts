@@ -2,7 +2,9 @@
  * Adds up what the hosts report about the objects of each keyspace, for `status` and the dashboard. Each host reports
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
+import { spanText } from "../../shared/codec/duration.js";
 import {
+  AHEAD_RATE,
   addRuns,
   type FailingCounts,
   type KeyspaceReport,
@@ -134,6 +136,12 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
   if (slowest !== undefined && slowest.waitingMs >= NOTABLE_WAIT_MS) {
     const seconds = Math.round(slowest.waitingMs / 1_000);
     yield `tasks of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
+  }
+  const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
+  if (ahead !== undefined) {
+    const what = `the time of shard ${ahead.shardId} is ${spanText(ahead.ms)} ahead of the hosts`;
+    const wait = `wait about ${spanText(ahead.ms / (1 - AHEAD_RATE))} until they have caught up`;
+    yield `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
   }
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
     yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;

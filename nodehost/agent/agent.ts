@@ -15,6 +15,8 @@ export interface AgentOptions {
   readonly reportIntervalMs: number;
   /** Creates the current report. */
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
+  /** Called when the masters have answered a report. */
+  readonly onAnswered?: () => void;
 }
 
 /** Time between reports while a replica that was just started has no leader, for at most one report interval. */
@@ -100,6 +102,7 @@ export class MasterAgent {
     try {
       const info = await this.#info();
       await client.sendNodeHostInfo(url, info, { timeoutMs: reportIntervalMs });
+      this.#options.onAnswered?.();
       this.#followStart(info);
       if (this.#lost) env.logger.info({}, "masters answer again");
       this.#lost = false;

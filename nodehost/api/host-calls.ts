@@ -41,7 +41,7 @@ import { Calls, completed } from "./calls.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { type ExportPart, exporterOf, type PinnedState, pinState, streamExport } from "./exporter.js";
 import { Health } from "./health.js";
-import { HostClock } from "./host-clock.js";
+import type { HostClock } from "./host-clock.js";
 import { type ImportedReplica, type ImportReport, importInto, planImport } from "./import-replica.js";
 import {
   type HostInfoOptions,
@@ -115,14 +115,15 @@ export abstract class HostCalls {
     this.#options = options;
     this.#health = new Health(parts);
     this.uploads = new Uploads(parts.files, options.dataDir, () => parts.env.now());
-    this.clock = new HostClock(parts.env, options.master !== undefined);
+    this.clock = parts.clock;
     this.calls = new Calls(parts.engine, parts.env, exporterOf(parts));
     this.#watches = new StateWatches(this.calls, parts.env);
   }
 
   /**
    * Time in milliseconds since 1970 on which all hosts with the same masters agree, whatever the clocks of their
-   * machines show. It may go back by the error of a clock that was corrected.
+   * machines show. Until the masters have told it, it is the clock of this machine. It may go back by the error of a
+   * clock that was corrected.
    */
   time(): number {
     return this.clock.now();

@@ -2,20 +2,45 @@
  * The time of a host in milliseconds since 1970. Masters tell all hosts the same time (master/detect), so hosts agree
  * even if the clocks of their machines do not. Without masters it is the clock of the machine at the start of the host,
  * continued by its steady clock: later steps of the machine's clock do not matter.
+ *
+ * Invariant: in a deployment of several machines, no timeout makes that clock the time of a shard. While the masters
+ * tell no time, a shard takes it from the machines of its voters.
  */
+import { machineOf, type Placed } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { Membership } from "../../shared/types/membership.js";
+import type { PeerClocks } from "../peers/peer-clocks.js";
+import type { HelloClock } from "../transport/index.js";
 
 /** Number of replies that are kept. The one with the shortest round trip sets the time, as it is the most exact. */
 const SAMPLES = 8;
 /** A warning is logged if the machine's clock differs from the agreed time by more than this. */
 const DIFFERENCE_MS = 1_000;
-/** A host with masters waits this long for their time before it trusts its own clock. */
+/** Shards wait this long for the time of the masters, which rests on more clocks than that of their voters. */
 const WAIT_MAX_MS = 5_000;
 
 interface Sample {
   readonly offsetMs: number;
   readonly roundTripMs: number;
+}
+
+/** What a host with masters needs to do without their time. */
+export interface Fallback {
+  readonly host: Placed & { readonly raftAddress: string };
+  readonly peers: PeerClocks;
+  replica(
+    shardId: ShardId,
+  ): { readonly replicaId: ReplicaId; readonly raft: { readonly membership: Membership } } | undefined;
+}
+
+/** The time for one replica. */
+export interface ReplicaTime {
+  /** Milliseconds since 1970. Nothing irreversible may depend on it before `knowsTime`. */
+  time(): number;
+  /** Once true, it stays so. */
+  knowsTime(): boolean;
 }
 
 export class HostClock {
@@ -24,9 +49,15 @@ export class HostClock {
   #samples: readonly Sample[] = [];
   #offsetMs: number;
   readonly #settlesMs: number;
+  readonly #fallback: Fallback | undefined;
+  /** The time of this host is that of its shards. */
+  #isTrusted: boolean;
 
-  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, hasMasters = false) {
-    this.#settlesMs = env.now() + (hasMasters ? WAIT_MAX_MS : 0);
+  /** `fallback` is undefined for a host without masters. */
+  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, fallback?: Fallback) {
+    this.#settlesMs = env.now() + (fallback === undefined ? 0 : WAIT_MAX_MS);
+    this.#fallback = fallback;
+    this.#isTrusted = fallback === undefined;
     this.#env = env;
     this.#warnings = new LogRateLimit(env.now);
     this.#offsetMs = env.wallClockMs() - env.now();
@@ -52,12 +83,49 @@ export class HostClock {
     return Math.floor(this.#env.now() + this.#offsetMs);
   }
 
+  /** What this host tells its peers in a handshake. */
+  hello(): HelloClock | undefined {
+    return this.#fallback && { timeMs: Math.max(0, this.now()), machine: machineOf(this.#fallback.host) };
+  }
+
+  /** For each call of an object, so it counts the voters' clocks again only after a change. */
+  ofReplica(shardId: ShardId): ReplicaTime {
+    const fallback = this.#fallback;
+    let counted: { readonly membership: Membership; readonly changes: number } | undefined;
+    let votedMs: number | undefined;
+    const offsetMs = (): number | undefined => {
+      if (this.#isTrusted || fallback === undefined) return this.#offsetMs;
+      const { host, peers } = fallback;
+      const replica = fallback.replica(shardId);
+      if (replica === undefined) return votedMs;
+      const { membership } = replica.raft;
+      if (counted?.membership === membership && counted.changes === peers.changes) return votedMs;
+      counted = { membership, changes: peers.changes };
+      const own = { machine: machineOf(host), raftAddress: host.raftAddress, offsetMs: this.#offsetMs };
+      votedMs = peers.offsetOf(replica.replicaId, membership, own) ?? votedMs;
+      return votedMs;
+    };
+    return {
+      time: () => Math.floor(this.#env.now() + (offsetMs() ?? this.#offsetMs)),
+      knowsTime: () => this.isSettled && offsetMs() !== undefined,
+    };
+  }
+
+  /** Call it if the masters answer, but never tell a time. */
+  expectNoTime(): void {
+    this.#isTrusted = true;
+  }
+
   /** Adds a sample: a master replied with `timeMs` to a request sent at `askedMs` of this host's monotonic clock. */
   learn(timeMs: number, askedMs: number): void {
     const nowMs = this.#env.now();
     const roundTripMs = nowMs - askedMs;
     const sample = { offsetMs: timeMs + roundTripMs / 2 - nowMs, roundTripMs };
-    this.#samples = [...this.#samples, sample].slice(-SAMPLES);
+    // When the masters correct their time, an older reply with a shorter round trip must not keep the wrong one.
+    const fits = (old: Sample): boolean =>
+      Math.abs(old.offsetMs - sample.offsetMs) <= (old.roundTripMs + roundTripMs) / 2 + DIFFERENCE_MS;
+    this.#samples = [...this.#samples.filter(fits), sample].slice(-SAMPLES);
+    this.#isTrusted = true;
     this.#offsetMs = this.#samples.reduce((a, b) => (b.roundTripMs <= a.roundTripMs ? b : a)).offsetMs;
     const differenceMs = this.machineMs - this.now();
     if (Math.abs(differenceMs) <= DIFFERENCE_MS || !this.#warnings.due("clock")) return;

@@ -9,6 +9,7 @@ import type { HostLevel } from "../peers/host-level.js";
 import type { PeerContacts } from "../peers/peer-contacts.js";
 import type { AddressBook, Transport } from "../transport/index.js";
 import type { EventHub } from "./event-hub.js";
+import type { HostClock } from "./host-clock.js";
 import type { LeaderHub } from "./leader-hub.js";
 
 export interface Parts {
@@ -26,6 +27,7 @@ export interface Parts {
   readonly events: EventHub;
   readonly contacts: PeerContacts;
   readonly level: HostLevel;
+  readonly clock: HostClock;
   /** Set if the host has the default deployment id, which nobody has chosen. Replaces it, durably first. */
   readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */

@@ -15,6 +15,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { findDeployment } from "../agent/find-deployment.js";
 import { EventHub } from "../api/event-hub.js";
+import { HostClock } from "../api/host-clock.js";
 import { LeaderHub } from "../api/leader-hub.js";
 import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
@@ -43,6 +44,7 @@ import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../logdb/port.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
 import { HostLevel } from "../peers/host-level.js";
+import { PeerClocks } from "../peers/peer-clocks.js";
 import { PeerContacts } from "../peers/peer-contacts.js";
 import { PeerGate } from "../peers/peer-gate.js";
 import { withPeerLevels } from "../peers/peer-rules.js";
@@ -87,13 +89,18 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     cleanup.add("events", async () => events.close());
     const level = makeLevel(options, files, env, levels);
     cleanup.add("feature level", () => level.close());
-    const transport = makeTransport(options, { env, identity, logDb, addressBook, tls, level });
+    const clocks = new PeerClocks(addressBook);
+    const clock = new HostClock(
+      env,
+      options.master && { host: options, peers: clocks, replica: (id) => engine.replica(id) },
+    );
+    const transport = makeTransport(options, { env, identity, logDb, addressBook, tls, level, clock });
     cleanup.add("transport", () => transport.close());
     const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
-    const engine = makeEngine(options, parts);
+    const engine: Engine = makeEngine(options, parts);
     cleanup.add("replicas", () => engine.close());
     const contacts = new PeerContacts({ env, hostId: identity.hostId, transport });
-    const gate = new PeerGate({ env, engine, peers, addressBook, transport, contacts });
+    const gate = new PeerGate({ env, engine, peers, addressBook, transport, contacts, clocks });
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
     engine.start();
@@ -106,7 +113,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       await cleanup.run(env, timeoutMs);
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
-    const network = { raftAddress, transport, addressBook, contacts, level, takeDeployment };
+    const network = { raftAddress, transport, addressBook, contacts, level, clock, takeDeployment };
     return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
@@ -247,6 +254,7 @@ interface TransportContext {
   readonly addressBook: AddressBook;
   readonly tls: TransportTls | undefined;
   readonly level: HostLevel;
+  readonly clock: HostClock;
 }
 
 function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): TransportTls | undefined {
@@ -257,7 +265,7 @@ function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): Transport
 }
 
 function makeTransport(options: NodeHostOptions, context: TransportContext): Transport {
-  const { env, identity, logDb, addressBook, tls, level } = context;
+  const { env, identity, logDb, addressBook, tls, level, clock } = context;
   const make = withPeerLevels(level.peers, options.factories?.transport ?? createTcpTransport);
   return make({
     env,
@@ -270,6 +278,7 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
       dataSetId: identity.dataSetId,
       incarnation: identity.incarnation,
       recoveredWalSequence: logDb.recovery().walSequence,
+      clock: clock.hello(),
     }),
     addressBook,
     durableSequence: () => logDb.durableSequence(),
@@ -277,7 +286,7 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
   });
 }
 
-interface EngineContext extends Omit<TransportContext, "tls" | "level"> {
+interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"> {
   readonly snapshots: SnapshotStore;
   readonly machines: MachineDirectories;
   readonly transport: Transport;

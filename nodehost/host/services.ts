@@ -275,6 +275,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
+    // Only its answers show that a client of the application does not call `learnTime`.
+    ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     info: async (sequence, stopping) => {
       const { peerSilenceMs } = pace;
       const { highestMaster } = executor;

@@ -302,10 +302,9 @@ class HostObjects implements ObjectCalls {
       machine,
       peers: this.#peers,
       budgets: this.#budgets?.add(machine) ?? FIXED_BUDGETS,
-      time: () => host.time(),
+      ...host.clock.ofReplica(shardId),
       level: () => host.featureLevelOf(shardId),
       keepLevel: (level) => void host.level.keep(level),
-      knowsTime: () => host.clock.isSettled,
       checkReadable: () => void host.staleRead(shardId, isThis),
       leader: () => host.getLeaderId(shardId),
       wasRemoved(replicaId) {

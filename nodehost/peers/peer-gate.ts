@@ -26,6 +26,7 @@ import {
   type Transport,
   type TransportHandler,
 } from "../transport/index.js";
+import type { PeerClocks } from "./peer-clocks.js";
 import type { PeerContacts } from "./peer-contacts.js";
 
 /** Instruction for operators, appended to errors about a refused directory. */
@@ -39,6 +40,7 @@ export interface PeerGateOptions {
   readonly addressBook: AddressBook;
   readonly transport: Pick<Transport, "beat" | "flush" | "peerAt">;
   readonly contacts: Pick<PeerContacts, "onUnreachable">;
+  readonly clocks: PeerClocks;
 }
 
 export class PeerGate implements TransportHandler {
@@ -61,7 +63,7 @@ export class PeerGate implements TransportHandler {
   }
 
   onHello(hello: Hello): void {
-    const { peers, addressBook } = this.#options;
+    const { peers, addressBook, clocks, env } = this.#options;
     try {
       peers.check(hello, (earlier) => this.#moved.check(hello, earlier));
     } catch (error) {
@@ -70,6 +72,7 @@ export class PeerGate implements TransportHandler {
       throw error;
     }
     addressBook.learn(hello.hostId, hello.raftAddress, hello.incarnation.counter);
+    clocks.onHello(hello, env.now());
     this.#options.engine.onHello(hello);
   }
 
@@ -89,6 +92,7 @@ export class PeerGate implements TransportHandler {
   }
 
   onConnected(target: Target, peer: Hello): void {
+    this.#options.clocks.onConnected(target, peer.hostId);
     this.#options.engine.onConnected(target, peer);
   }
 

@@ -6,7 +6,8 @@
  *   Hello   u32 magic, u8 lane, u8 zero, u16 wireVersionMin, u16 wireVersionMax, u64 deploymentId, 16 bytes hostId,
  *           16 bytes dataSetId, u32 incarnation, 8 bytes nonce, u64 recovered WAL sequence, text raftAddress;
  *           from masters since 0.2 and hosts since 0.3: u32 known feature level, u32 required feature level,
- *           text version, u64 wall clock at their start (optional)
+ *           text version, u64 wall clock at their start (optional; 0 if unknown);
+ *           from hosts with masters since 0.5: u64 time of the host, text machine
  *   Accept  nothing
  *   Refuse  text code, text detail
  */
@@ -24,6 +25,7 @@ const HELLO_MAGIC = 0x4c4d5244;
 /** Maximum size of a frame during the handshake. */
 export const HANDSHAKE_BYTES_MAX = 2048;
 const DETAIL_CHARS_MAX = 300;
+const MACHINE_CHARS_MAX = 256;
 const NONCE = /^[0-9a-f]{16}$/;
 
 /** Purpose of a connection, set in its Hello. */
@@ -38,6 +40,15 @@ export interface Greeting {
 /** A hello with the sender's build. Hosts before 0.3 and masters of 0.1 send none. */
 export interface HelloWithBuild extends Hello {
   readonly build?: HelloBuild | undefined;
+  /** Sent only together with `build`. */
+  readonly clock?: HelloClock | undefined;
+}
+
+export interface HelloClock {
+  /** The sender's time when it wrote the hello, in milliseconds since 1970. */
+  readonly timeMs: number;
+  /** Hosts with the same name here share a clock. */
+  readonly machine: string;
 }
 
 export interface HelloBuild extends Build {
@@ -51,7 +62,7 @@ export type LocalHello = Omit<HelloWithBuild, "raftAddress" | "wireVersionMin" |
 
 /** Throws DL_ERR_INVALID_ARGUMENT if an id has the wrong format. */
 export function completeHello(local: LocalHello, raftAddress: string): HelloWithBuild {
-  const { deploymentId, hostId, dataSetId, incarnation, recoveredWalSequence, build } = local;
+  const { deploymentId, hostId, dataSetId, incarnation, recoveredWalSequence, build, clock } = local;
   if (!isUuid(hostId)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `hostId ${hostId}, expected a UUID`);
   if (!isUuid(dataSetId)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `dataSetId ${dataSetId}, expected a UUID`);
   if (!NONCE.test(incarnation.nonce)) {
@@ -67,6 +78,7 @@ export function completeHello(local: LocalHello, raftAddress: string): HelloWith
     recoveredWalSequence,
     raftAddress,
     ...(build === undefined ? {} : { build }),
+    ...(clock === undefined ? {} : { clock }),
   };
 }
 
@@ -99,9 +111,12 @@ export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void 
   w.u32(hello.incarnation.counter);
   writeHex(w, hello.incarnation.nonce);
   w.u64(hello.recoveredWalSequence).text(hello.raftAddress);
-  const { build } = hello;
-  if (build !== undefined) w.u32(build.featureLevel).u32(build.requiredLevel).text(build.version);
-  if (build?.startedAtMs !== undefined) w.u64(build.startedAtMs);
+  const { build, clock } = hello;
+  if (build !== undefined) {
+    w.u32(build.featureLevel).u32(build.requiredLevel).text(build.version);
+    if (build.startedAtMs !== undefined || clock !== undefined) w.u64(build.startedAtMs ?? 0);
+    if (clock !== undefined) w.u64(clock.timeMs).text(clock.machine.slice(0, MACHINE_CHARS_MAX));
+  }
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
@@ -119,6 +134,7 @@ export function readHello(r: ByteReader): Greeting {
   const recoveredWalSequence = r.u64();
   const raftAddress = r.text();
   const build = r.remaining === 0 ? undefined : readBuild(r);
+  const clock = r.remaining === 0 ? undefined : { timeMs: r.u64(), machine: r.text() };
   if (wireVersionMin > wireVersionMax) throw new MalformedError("wire versions are the wrong way round");
   checkRaftAddress(raftAddress);
   const ids = { deploymentId, hostId, dataSetId, incarnation };
@@ -131,6 +147,7 @@ export function readHello(r: ByteReader): Greeting {
       recoveredWalSequence,
       raftAddress,
       ...(build === undefined ? {} : { build }),
+      ...(clock === undefined ? {} : { clock }),
     },
   };
 }

@@ -164,6 +164,20 @@ test("the hello of a master has its version; others do not", () => {
   }
 });
 
+test("the clock of a host follows the fields that version 0.4 reads in a hello", () => {
+  const build = { version: "0.5.0", featureLevel: 5, requiredLevel: 4, startedAtMs: 0 };
+  const clock = { timeMs: 1_800_000_000_000, machine: "ö".repeat(256) };
+  const bodyOf = (more: object): Uint8Array => {
+    const w = new ByteWriter();
+    writeHello(w, { hello: { ...hello, ...more }, lane: Lane.Messages }, crc32);
+    return w.finish().subarray(FRAME_HEADER_BYTES);
+  };
+  const older = bodyOf({ build });
+  const body = bodyOf({ build: { ...build, startedAtMs: undefined }, clock: { ...clock, machine: "ö".repeat(5_000) } });
+  assert.deepEqual(body.subarray(0, older.length), older);
+  assert.deepEqual(readHello(new ByteReader(body)).hello, { ...hello, build, clock });
+});
+
 /** Malformed input must throw MalformedError, never anything else. */
 function survives(call: () => unknown): void {
   try {

@@ -19,6 +19,16 @@ export function parseHostPort(text: string): HostPort | undefined {
   return { host: host.startsWith("[") ? host.slice(1, -1) : host, port };
 }
 
+export interface Placed {
+  readonly raftAddress?: string | null | undefined;
+  readonly labels?: Readonly<Record<string, string>> | null | undefined;
+}
+
+/** Name of the host's machine: its label, or the host name in its address. */
+export function machineOf({ labels, raftAddress }: Placed): string {
+  return labels?.["machine"] || (parseHostPort(raftAddress ?? "")?.host ?? "");
+}
+
 const SOCKET = "unix:";
 
 /** The address of a gRPC API on the Unix socket with this absolute path. */

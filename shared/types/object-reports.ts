@@ -18,6 +18,9 @@ export const OBJECT_ROWS_MAX = 500;
 export const OTHER = "(other)";
 export const REPORTED_KEYSPACES_MAX = 256;
 
+/** Speed of the time of a shard that is ahead of the hosts, relative to real time. */
+export const AHEAD_RATE = 0.9;
+
 /** The budgets of a shard, with what they hold. */
 export const SHARD_BUDGETS = {
   answers: "stored answers",
@@ -74,6 +77,8 @@ export interface KeyspaceReport {
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;
   readonly waitingShardId: ShardId;
+  /** The shard whose time is furthest ahead of the hosts. Absent if none is notably ahead. */
+  readonly ahead?: { readonly shardId: ShardId; readonly ms: number };
   /** The fullest budget of any shard: a key of `SHARD_BUDGETS`, or of a later version. */
   readonly budget: string;
   readonly budgetPercent: number;

@@ -11,7 +11,7 @@ type Maybe<T> = T | null | undefined;
 const COUNTS_MAX = 64;
 
 /** Shortens the names that the application chooses, so that no master refuses the report. */
-export function keyspaceReportToWire(report: KeyspaceReport): OnWire {
+export function keyspaceReportToWire({ ahead, ...report }: KeyspaceReport): OnWire {
   const short = (text: string): string => cut(text, LIMITS.wireNameCharsMax);
   const named = <Row extends MethodName>(row: Row): Row => ({
     ...row,
@@ -20,6 +20,7 @@ export function keyspaceReportToWire(report: KeyspaceReport): OnWire {
   });
   return {
     ...report,
+    ...(ahead && { aheadMs: ahead.ms, aheadShardId: ahead.shardId }),
     objects: report.objects.map(({ type, count }) => ({ type: short(type), count })),
     failing: report.failing.map(named),
     givenUp: (report.givenUp ?? []).map(named),
@@ -38,6 +39,7 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
     method: optionalName(row.method, "method"),
     count: uint(row.count, "count"),
   }));
+  const ahead = { shardId: uint(m.aheadShardId, "aheadShardId"), ms: uint(m.aheadMs, "aheadMs") };
   return {
     keyspace: name(m.keyspace, "keyspace"),
     shards: uint(m.shards, "shards"),
@@ -58,6 +60,7 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
     ...(givenUp.length > 0 && { givenUp }),
     waitingMs: uint(m.waitingMs, "waitingMs"),
     waitingShardId: uint(m.waitingShardId, "waitingShardId"),
+    ...(ahead.ms > 0 && { ahead }),
     budget: optionalName(m.budget, "budget"),
     budgetPercent: uint(m.budgetPercent, "budgetPercent"),
     budgetShardId: uint(m.budgetShardId, "budgetShardId"),

@@ -77,6 +77,8 @@ export class SimMachine {
   readonly memory = new MemoryLogStore();
   /** Errors given to `onFatal`, over all starts. */
   readonly fatal: unknown[] = [];
+  /** Error of its wall clock. A change is a step, also for the process that runs. */
+  clockAheadMs = 0;
   host: NodeHost | undefined;
   /** Replaces `KV` by an app whose machines are on this host's disk. */
   app: App | undefined;
@@ -195,8 +197,9 @@ export class SimCluster {
    * network.
    */
   newProcess(machine: SimMachine): SimProcess {
-    const { env, kill, stall, enter } = this.world.hostEnv(this.#options.logger?.(machine.number) ?? silentLogger);
-    Object.assign(machine, { kill, stall, enter });
+    const { env: right, ...controls } = this.world.hostEnv(this.#options.logger?.(machine.number) ?? silentLogger);
+    const env = { ...right, wallClockMs: () => right.wallClockMs() + machine.clockAheadMs };
+    Object.assign(machine, controls);
     return {
       raftAddress: machine.address,
       dataDir: "/data",

@@ -299,4 +299,28 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "a parent stays frozen after the operation of its split has ended (V9)",
     tests: ["test/system-sim/splits.long.test.ts"],
   },
+  {
+    id: "silent-machines-have-no-vote",
+    file: "master/detect/deployment-clock.ts",
+    find: "countVotes([...silent, ",
+    replace: "countVotes([...silent.slice(0, 0), ",
+    invariant: "the masters take the time from the first machine that is up (T1)",
+    tests: ["test/system-sim/wrong-clocks.test.ts"],
+  },
+  {
+    id: "shard-trusts-own-clock",
+    file: "nodehost/peers/peer-clocks.ts",
+    find: "machines === 1 && heard.includes(own)",
+    replace: "machines >= 1 && heard.includes(own)",
+    invariant: "without the masters, a shard takes the time from the clock of its runner (T1)",
+    tests: ["test/system-sim/wrong-clocks.test.ts"],
+  },
+  {
+    id: "later-clock-counts",
+    file: "shared/codec/clock-votes.ts",
+    find: "[(values.length - 1) >> 1]",
+    replace: "[values.length >> 1]",
+    invariant: "of two clocks the later one counts (T1)",
+    tests: ["test/system-sim/wrong-clocks.test.ts"],
+  },
 ];

@@ -50,6 +50,8 @@ export interface SystemOptions {
   readonly masters: number;
   /** 0 = hosts have no zones. */
   readonly zones: number;
+  /** The label `machine` of each host. Default: none. */
+  readonly machineLabels?: readonly string[];
   /** Number of shards at the start. */
   readonly shards: number;
   /** Voters of each new shard. By default most have 3, and some have 1. */

@@ -211,6 +211,7 @@ export class SimSystem {
     const { number } = machine;
     const { peerEvidenceMs, reportIntervalMs } = this.timing;
     const zone = this.zoneOf(number);
+    const label = this.options.machineLabels?.[number];
     const process = this.cluster.newProcess(machine);
     const limitBytes = this.heapLimits.get(number);
     const heap = limitBytes === undefined ? undefined : new SimHeap(process.env.timers, limitBytes, limitBytes / 10);
@@ -221,8 +222,8 @@ export class SimSystem {
       env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
-      labels: zone === "" ? {} : { zone },
       apps: [kv, ...(this.objects ? [this.objects.appOf(number, process.env)] : [])],
+      labels: { ...(zone !== "" && { zone }), ...(label !== undefined && { machine: label }) },
       master: { nats: this.#connect(machine, "host"), reportIntervalMs, peerSilenceMs: peerEvidenceMs },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),

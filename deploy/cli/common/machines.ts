@@ -2,19 +2,9 @@
 
 import type { MasterClient } from "../../../shared/client/index.js";
 import { ageText } from "../../../shared/codec/duration.js";
-import { parseHostPort } from "../../../shared/codec/host-port.js";
+import { machineOf, type Placed } from "../../../shared/codec/host-port.js";
 import { OpError } from "../../../shared/errors.js";
 import { type Cell, stateCell } from "./output.js";
-
-interface Placed {
-  readonly raftAddress?: string | null | undefined;
-  readonly labels?: Readonly<Record<string, string>> | null | undefined;
-}
-
-/** Name of the host's machine: its label, or the host name in its address. */
-export function machineOf({ labels, raftAddress }: Placed): string {
-  return labels?.["machine"] || (parseHostPort(raftAddress ?? "")?.host ?? "");
-}
 
 /** Ids of all hosts on a machine. Rejects with DL_ERR_HOST_NOT_FOUND, which names the machines. */
 export async function hostsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {

@@ -8,6 +8,7 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../../db/index.js";
+import type { DeploymentClock } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { MasterState } from "../members/master-members.js";
 import type { MasterPeers } from "../members/master-peers.js";
@@ -39,6 +40,7 @@ export interface BackupOperation {
 type Parts = Omit<BackupContext, "view" | "signal"> & {
   readonly view: () => PlanView | undefined;
   readonly peers: MasterPeers;
+  readonly clock: DeploymentClock;
 };
 
 export class BackupOperations {
@@ -100,14 +102,16 @@ export class BackupOperations {
     const { running } = this;
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
-    const nowMs = Math.floor(context.env.wallClockMs());
+    const startedAtMs = Math.floor(context.env.wallClockMs());
+    // Retention goes by the names, so a run with a name from the future would push out newer ones.
+    const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = runName(this.#lastMs);
     const target = targetOf(id);
     const progress = { done: 0, total: 1 };
     const { directory } = target;
     const masterId = context.store.replicaId;
-    const record: BackupRecord = { id, masterId, directory, startedAtMs: this.#lastMs, endedAtMs: 0, error: "" };
+    const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
     // Masters that are rebuilt from this backup must not take it for interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
     const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {

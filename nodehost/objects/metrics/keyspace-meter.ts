@@ -18,6 +18,7 @@ import {
 } from "../../../shared/types/object-reports.js";
 import { noTimedRuns, type TakenRuns, type TimedRuns } from "../run/method-counters.js";
 import { shownName } from "../state/task.js";
+import { NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import type { ShardFigures } from "./shard-figures.js";
 
 /** A replica, as far as it is measured. */
@@ -57,6 +58,7 @@ export interface LedShards {
   effects: number;
   runningEffects: number;
   waitingMs: Peak;
+  aheadMs: Peak;
   frozen: number;
   frozenMs: number;
   readonly budgets: Record<ShardBudget, Peak>;
@@ -147,7 +149,7 @@ export class KeyspaceMeter {
     const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
     const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
     const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
-    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, budgets }]) => {
+    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, budgets }]) => {
       const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
       const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
       return {
@@ -164,6 +166,7 @@ export class KeyspaceMeter {
         }),
         waitingMs: waitingMs.value,
         waitingShardId: waitingMs.shardId,
+        ...(aheadMs.value > NOTABLE_AHEAD_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
         budget,
         budgetPercent: Math.floor(100 * fullest.value),
         budgetShardId: fullest.shardId,
@@ -232,6 +235,7 @@ function noShards(): LedShards {
     effects: 0,
     runningEffects: 0,
     waitingMs: NO_PEAK,
+    aheadMs: NO_PEAK,
     frozen: 0,
     frozenMs: 0,
     budgets,
@@ -251,6 +255,7 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.effects += figures.effects;
   led.runningEffects += figures.runningEffects;
   led.waitingMs = higher(led.waitingMs, figures.waitingMs);
+  led.aheadMs = higher(led.aheadMs, figures.aheadMs);
   if (figures.frozenMs !== undefined) led.frozen += 1;
   led.frozenMs = Math.max(led.frozenMs, figures.frozenMs ?? 0);
   for (const name of Object.keys(led.budgets) as ShardBudget[]) {

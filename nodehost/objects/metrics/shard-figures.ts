@@ -13,6 +13,7 @@ import { isPaused } from "../state/shard-state.js";
 import { shownName } from "../state/task.js";
 import type { Courier } from "../tasks/courier.js";
 import type { Scheduler } from "../tasks/scheduler.js";
+import { aheadMs } from "../tasks/shard-clock.js";
 
 export interface ShardFigures {
   /** Number of objects, by type. */
@@ -34,6 +35,8 @@ export interface ShardFigures {
   readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
   readonly waitingMs: number;
+  /** How far the time of the shard is ahead of the hosts. */
+  readonly aheadMs: number;
   /** How long a split has kept the shard from taking calls; undefined if it takes them. */
   readonly frozenMs: number | undefined;
   /** The used share of each budget. At 1 the shard begins to refuse work. */
@@ -96,6 +99,7 @@ export class ShardGauge {
         return { type, method: name };
       }),
       waitingMs: this.#waitingMs(),
+      aheadMs: aheadMs(this.#replica),
       frozenMs: this.#workers.splitCalls.frozenMs,
       budgets: this.#budgets(),
     };

@@ -95,7 +95,7 @@ export class RunnerElection {
     }
     // A clock that is ahead would advance the shard's time for good.
     if (!this.#replica.knowsTime())
-      throw new OpError("DL_ERR_SHARD_NOT_READY", "this host is waiting for the time from the masters");
+      throw new OpError("DL_ERR_SHARD_NOT_READY", "this host waits for the time from the masters or from most voters");
     return term === this.#caughtUpTerm && !this.#canRaise();
   }
 

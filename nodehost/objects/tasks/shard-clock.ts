@@ -7,14 +7,13 @@
  * and each command sees a time at or after that of all earlier ones, whichever host ran them.
  */
 
+import { AHEAD_RATE } from "../../../shared/types/object-reports.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { mayRun } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { encodeEntry } from "../state/outcome.js";
 
-/** Speed of a shard that is ahead, relative to real time. */
-const RATE = 0.9;
 /** A shard that is ahead commits its time at this interval, for queries and for the next runner. */
 const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard looks whether the hosts' time has gone back. */
@@ -23,16 +22,16 @@ const POLL_MS = 5_000;
 export const NOTABLE_AHEAD_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
 
-/** How far the committed time of the shard is ahead of this host's; 0 if it is not. */
-export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time">): number {
-  return Math.max(0, replica.machine.answers.timeMs - replica.time());
+/** How far the committed time of the shard is ahead of this host's; 0 if it is not, or if that is not known. */
+export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time" | "knowsTime">): number {
+  return replica.knowsTime() ? Math.max(0, replica.machine.answers.timeMs - replica.time()) : 0;
 }
 
 export class ShardClock {
   readonly #replica: ReplicaPort;
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
-  /** The highest committed time, continued at `RATE` until `#readMs` on the monotonic clock. */
+  /** The highest committed time, continued at `AHEAD_RATE` until `#readMs` on the monotonic clock. */
   #slowMs = 0;
   #readMs: number;
   #nextWarningMs = 0;
@@ -48,7 +47,7 @@ export class ShardClock {
   now(): number {
     const { env, machine } = this.#replica;
     const nowMs = env.now();
-    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + RATE * (nowMs - this.#readMs));
+    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + AHEAD_RATE * (nowMs - this.#readMs));
     this.#readMs = nowMs;
     return Math.max(this.#replica.time(), Math.floor(this.#slowMs));
   }
