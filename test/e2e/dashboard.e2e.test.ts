@@ -36,11 +36,13 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   /** Script errors and violations of the security policy that the browser reports. */
   const complaints: string[] = [];
   let down = false;
+  let head = {};
 
   before(async () => {
     const ask = async (question: string): Promise<string> => {
       if (down) throw new Error("no master");
-      const json = await look({ ...small, timers: env.timers, about: ABOUT }, question);
+      const answer = JSON.parse(await look({ ...small, timers: env.timers, about: ABOUT }, question));
+      const json = JSON.stringify({ ...answer, head: { ...answer.head, ...head } });
       return json.replaceAll("name-7", JSON.stringify(MARKUP).slice(1, -1));
     };
     const pages = createDashboard({ env, ask });
@@ -70,6 +72,16 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     assert.equal(await page.locator("a.shard").count(), 30);
     assert.match(await page.locator(".verdict").innerText(), /320 writes a second/);
     assert.match(await page.locator("a.host.bad").innerText(), /host-0:7500\s[\s\S]*down/);
+  });
+
+  it("keeps the masters' reason apart from the other sentences", async (t) => {
+    head = { mode: "warming", reason: "new leader, waiting for reports" };
+    t.after(() => {
+      head = {};
+    });
+    await show("hosts", "Hosts");
+    await show("", "cannot serve");
+    assert.match(await page.locator(".verdict").innerText(), /a second\. Masters: new leader, waiting for reports$/);
   });
 
   it("every page fits a phone and has no errors", async () => {

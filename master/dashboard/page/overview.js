@@ -70,7 +70,9 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeysp
   const hosts = awayCount === 0 ? "" : `${plural(awayCount, "host")} ${awayCount === 1 ? "is" : "are"} unhealthy.`;
   const doing = head.operationsOpen === 0 ? "" : `${plural(head.operationsOpen, "operation")} in progress.`;
   const rate = !writesPerSecond ? "" : `${plural(writesPerSecond, "write")} a second.`;
-  const more = h("p", {}, [hosts, doing, head.mode === "running" ? "" : head.reason, rate].filter(Boolean).join(" "));
+  // The reason comes last, because it may end with a command, which a full stop would seem to be a part of.
+  const reason = head.mode === "running" || !head.reason ? "" : `Masters: ${head.reason}`;
+  const more = h("p", {}, [hosts, doing, rate, reason].filter(Boolean).join(" "));
   if (unavailable > 0)
     return { level: "bad", text: `${plural(unavailable, "shard")} of ${number(all)} cannot serve`, more };
   if (head.mode === "observeOnly") return { level: "bad", text: "The masters only observe", more };
