@@ -12,19 +12,19 @@ import { VirtualTime } from "../../test/kit/bus/virtual-time.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { MasterState } from "../db/index.js";
 import { ObservationImage } from "../detect/index.js";
-import { BootstrapGuard } from "./bootstrap-guard.js";
+import { BootstrapGuard, type BootstrapGuardOptions } from "./bootstrap-guard.js";
 
 const DEPLOYMENT = 7;
 const LISTEN_MS = 9_000;
 
-async function open() {
+async function open(move?: BootstrapGuardOptions["move"]) {
   const time = new VirtualTime(1);
   const broker = new SimBroker({ env: time.env });
   const [bus, other] = [broker.createBus("a"), broker.createBus("b")];
   await time.run(0);
   const image = new ObservationImage(1_000);
   const env = { ...createRealEnv(), ...time.env };
-  const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId: DEPLOYMENT, listenMs: LISTEN_MS });
+  const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId: DEPLOYMENT, listenMs: LISTEN_MS, move });
   return { time, broker, bus, other, image, bootstrapGuard };
 }
 
@@ -135,4 +135,14 @@ test("masters only observe with an older term than hosts have obeyed, and in an 
   assert.match(why(2, 1), /shard 0 was rebuilt \(lineage 2\)/);
   db.confirmedLineage = 2;
   assert.equal(why(2, 1), "");
+});
+
+test("a master that has only moved asks for no review, unless a recovery came before or after the move", async () => {
+  const { bootstrapGuard } = await open({ lineageBefore: 1, lineage: 2 });
+  const db = new MasterState();
+  const why = (lineage: number): string => bootstrapGuard.whyObserveOnly(db.view(), { lineage, term: 1 });
+  assert.match(why(2), /recover --confirm/);
+  db.confirmedLineage = 1;
+  assert.match(why(2), /^the only master has moved/);
+  assert.match(why(3), /recover --confirm/);
 });

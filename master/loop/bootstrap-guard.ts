@@ -20,6 +20,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/index.js";
 import type { MasterView } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
+import type { Move } from "./members/confirm-move.js";
 
 export interface BootstrapGuardOptions {
   readonly env: Env;
@@ -28,6 +29,8 @@ export interface BootstrapGuardOptions {
   readonly deploymentId: number;
   /** Time for which the first leader listens for objections. Every host reports within it. */
   readonly listenMs: number;
+  /** See MasterOptions. */
+  readonly move?: Move | undefined;
 }
 
 interface Fence {
@@ -100,6 +103,8 @@ export class BootstrapGuard {
     else this.stop();
     if (this.#lateRefusal !== "") return this.#lateRefusal;
     if (own.lineage > db.confirmedLineage) {
+      const { move } = this.#options;
+      if (move?.lineage === own.lineage && move.lineageBefore <= db.confirmedLineage) return MOVED;
       return `shard 0 was rebuilt (lineage ${own.lineage}): review it, then run drumline master recover --confirm`;
     }
     const heard = this.#highestObeyed(() => true);
@@ -143,6 +148,7 @@ export class BootstrapGuard {
 }
 
 const NOBODY: Fence = { lineage: 0, term: 0 };
+const MOVED = "the only master has moved to its new address, and goes on by itself in a moment";
 const JOIN = "stop this one, or let them add it: drumline master add";
 const RECOVER = "if those masters are lost: drumline master recover";
 

@@ -28,6 +28,7 @@ import { BootstrapGuard } from "./bootstrap-guard.js";
 import { SelfWatch } from "./hearing-watch.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
+import type { Move } from "./members/confirm-move.js";
 import { EmptyMasters } from "./members/empty-masters.js";
 import { raiseFeatureLevel, VersionLog } from "./members/feature-level.js";
 import type { KnownMasters, MasterMember } from "./members/identify.js";
@@ -70,6 +71,8 @@ export interface MasterOptions {
    * other masters before it founds the deployment, nor wait for the clocks of other hosts.
    */
   readonly isAlone?: boolean;
+  /** The move of this master that the caller confirms with `confirmMove`, so that no operator is asked to review it. */
+  readonly move?: Move | undefined;
   readonly timing: DetectTiming;
   readonly rttMs?: number;
   /** Listen address, if it differs from `raftAddress`. */
@@ -171,7 +174,7 @@ export class Master {
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
-    const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs });
+    const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs, move: options.move });
     const parts = { env, store, detector, image, dispatcher, bootstrapGuard };
     this.spares = new SpareMasters({
       env,

@@ -105,7 +105,8 @@ async function open(): Promise<void> {
     };
     const whyStarting = (): string => (waiting === "" ? "" : `waits to be added: ${waiting}`);
     const context = { output, values, life, members, raftAddress, known, assumeNew: false };
-    const master = await openMaster({ ...context, joining: { initial, whyStarting } });
+    const master = await openMaster({ ...context, joining: { initial, whyStarting }, move: await readGrowth(data) });
+    // `untilMember` may have dropped the order meanwhile.
     const growth = await readGrowth(data);
     if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
     parent.sendReady();

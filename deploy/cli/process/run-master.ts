@@ -14,6 +14,7 @@ import {
   type KnownMasters,
   Master,
   type MasterMember,
+  type MasterOptions,
   type ScheduleOptions,
   Schedules,
   SPARE_POLL_MS,
@@ -101,6 +102,7 @@ export interface MasterContext {
   readonly assumeNew: boolean;
   /** For masters that begin alone or are added later: the members of a new shard 0, and why this one still waits. */
   readonly joining?: { readonly initial: readonly MasterMember[]; readonly whyStarting: () => string };
+  readonly move?: MasterOptions["move"];
 }
 
 /** Opens a master with its ports, and prints its ready line. `life` closes them. */
@@ -140,6 +142,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     wanted: members.length,
     known,
     assumeNew,
+    move: context.move,
     spares: values.spareMasters,
     dataDir: data,
     timing: deriveTiming(downAfter),
