@@ -64,6 +64,11 @@ const WIDER_BY_PARAMETER = [
   /^(ObjectDefinition\.indexes|defineObject\(definition\)): .* => Index(Value|Input) \| undefined>/,
 ];
 
+/** One more property, which may be left out. shared/web/react/index.test.ts compiles a result with a plain Error. */
+const MORE_OPTIONAL = [
+  /^(Watch|Follow)Result\.error: (Error is removed|may also be Error & \{ readonly code\?: [^;]*; \})$/,
+];
+
 /** All other differences above came with 0.3 or before. Against later records they would hide a new break. */
 const BEFORE_03 = ["7bd38e7", "d0943532"];
 
@@ -83,7 +88,7 @@ test("everything that a released version offered still exists", async () => {
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
     const breaks = differences
-      .filter((line) => !WIDER_BY_PARAMETER.some((pattern) => pattern.test(line)))
+      .filter((line) => ![...WIDER_BY_PARAMETER, ...MORE_OPTIONAL].some((pattern) => pattern.test(line)))
       .filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
     assert.deepEqual(breaks, [], `since ${release}`);
   }

@@ -1,4 +1,4 @@
-/** The object of react.long.test.ts. */
+/** The objects of react.long.test.ts. */
 import { collection, defineObject } from "../../nodehost/objects.js";
 
 export const Room = defineObject("room", {
@@ -13,4 +13,26 @@ export const Room = defineObject("room", {
     },
   },
   queries: { label: ({ state, key }, separator: string) => `${key}${separator}${state.count}` },
+});
+
+/** Each user gets another answer under the same key. */
+export const Note = defineObject("note", {
+  initial: () => ({}),
+  authorize: () => true,
+  commands: {},
+  queries: { title: ({ caller, key }) => `${caller}:${key}` },
+});
+
+/** Only the web server invites. */
+export const Team = defineObject("team", {
+  initial: () => ({ members: new Set<string>() }),
+  collections: { messages: collection<string, number>({ follow: true }) },
+  authorize: (caller, _key, _name, { state }) => caller === undefined || state.members.has(caller),
+  commands: {
+    invite({ state, collections }, user: string) {
+      state.members.add(user);
+      collections.messages.append(`${user}:welcome`);
+    },
+  },
+  queries: { greeting: ({ caller }) => `${caller}:member` },
 });

@@ -1,6 +1,6 @@
 /**
- * A React page under StrictMode in Chromium, rendered on the server first. It goes through a dead link, an expired
- * token, a logout and a restarted server, while rows are appended.
+ * React pages under StrictMode in Chromium, rendered on the server first. A chat goes through a dead link, an expired
+ * token, a logout and a restarted server, while rows are appended. A portal changes its list, its rights and its user.
  */
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
@@ -14,18 +14,27 @@ import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { listening } from "../kit/pages.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT, tempDir } from "./kit.js";
-import { app } from "./react-page.js";
-import { Room } from "./react-room.js";
+import { APPS } from "./react-page.js";
+import { Note, Room, Team } from "./react-room.js";
 
 const LIMIT_MS = 120_000;
 const HYDRATE = `import { hydrateRoot } from "react-dom/client";
-import { app } from "./react-page.js";
-hydrateRoot(document.querySelector("main"), app);`;
+import { APPS } from "./react-page.js";
+const main = document.querySelector("main");
+hydrateRoot(main, APPS[main.id]);`;
+const TYPES = [Room, Note, Team];
+
+interface Site {
+  readonly app: keyof typeof APPS;
+  readonly data: string;
+  readonly script: string;
+  readonly login: { user: string; token: string; isValid: boolean };
+}
 
 /** The web server with its objects. It accepts only the present token, and gives that to a page that is logged in. */
-async function startServer(t: TestContext, data: string, script: string, login: { token: string; isValid: boolean }) {
-  const drumline = await open({ objects: [Room], data, shards: 1, timeoutMs: HANG_MS });
-  const html = `<!doctype html><link rel="icon" href="data:,"><main>${renderToString(app)}</main><script src="/page.js"></script>`;
+async function startServer(t: TestContext, { app, data, script, login }: Site) {
+  const drumline = await open({ objects: TYPES, data, shards: 1, timeoutMs: HANG_MS });
+  const html = `<!doctype html><link rel="icon" href="data:,"><main id="${app}">${renderToString(APPS[app])}</main><script src="/page.js"></script>`;
   const server = createServer(({ url }, response) => {
     response.setHeader("connection", "close");
     if (url === "/token") response.end(login.isValid ? login.token : "none");
@@ -36,8 +45,8 @@ async function startServer(t: TestContext, data: string, script: string, login: 
   });
   const { stats } = drumline.attach(server, {
     path: "/objects",
-    types: [Room],
-    authenticate: ({ url }) => url?.endsWith(`?token=${login.token}`) && "ann",
+    types: TYPES,
+    authenticate: ({ url }) => url?.endsWith(`?token=${login.token}`) && login.user,
     // Only the test of the connection can find a dead link.
     heartbeatMs: HANG_MS,
     recheckMs: 200,
@@ -68,27 +77,20 @@ async function startNetwork(t: TestContext, portOf: () => number) {
   return { url: `http://${await listening(t, proxy)}/`, kill };
 }
 
-async function startAll(t: TestContext) {
+async function startAll(t: TestContext, app: Site["app"]) {
   const stdin = { contents: HYDRATE, resolveDir: join(ROOT, "dist/test/e2e") };
   const define = { "process.env.NODE_ENV": '"development"' };
   const script = (await build({ stdin, define, bundle: true, write: false })).outputFiles[0]?.text ?? "";
-  const [data, login] = [await tempDir(), { token: "first", isValid: true }];
-  const now = { server: await startServer(t, data, script, login) };
+  const [data, login] = [await tempDir(), { user: "ann", token: "first", isValid: true }];
+  const now = { server: await startServer(t, { app, data, script, login }) };
   const network = await startNetwork(t, () => now.server.port);
   const browser = await openBrowser();
   t.after(() => browser.close());
   const page = await browser.newPage();
   page.setDefaultTimeout(HANG_MS);
   const restart = async (): Promise<void> => {
-    now.server = await startServer(t, data, script, login);
+    now.server = await startServer(t, { app, data, script, login });
   };
-  return { now, login, network, page, restart };
-}
-
-test("a React page shows every row once, whatever happens to its connection", {
-  skip: skipWithoutChromium(),
-}, async (t) => {
-  const { now, login, network, page, restart } = await startAll(t);
   const complaints: string[] = [];
   page.on("pageerror", ({ message }) => complaints.push(message));
   page.on("console", (line) => {
@@ -101,6 +103,13 @@ test("a React page shows every row once, whatever happens to its connection", {
       async () => assert.equal(await page.textContent(`#${id}`), text) ?? true,
       LIMIT_MS,
     );
+  return { now, login, network, page, restart, complaints, shows };
+}
+
+test("a React page shows every row once, whatever happens to its connection", {
+  skip: skipWithoutChromium(),
+}, async (t) => {
+  const { now, login, network, page, restart, complaints, shows } = await startAll(t, "chat");
   const said: string[] = [];
   const say = async (text: string): Promise<void> => {
     await now.server.drumline.object(Room, "a").say(text);
@@ -154,5 +163,46 @@ test("a React page shows every row once, whatever happens to its connection", {
   await shows("count", "b:1");
   await page.click("#next");
   await eventually("nothing is left", () => now.server.stats().watches === 0);
+  assert.deepEqual(complaints, []);
+});
+
+test("no hook of a React page stays failed, and the second user sees nothing of the first", {
+  skip: skipWithoutChromium(),
+}, async (t) => {
+  const { now, login, network, page, complaints, shows } = await startAll(t, "portal");
+  const { drumline, stats } = now.server;
+  const showsList = (user: string, first: number) =>
+    shows("list", Array.from({ length: 40 }, (_, i) => `${user}:${first + i}`).join(""));
+  const logIn = async (user: string): Promise<void> => {
+    Object.assign(login, { user, isValid: true });
+    await page.click("#reconnect");
+    await shows("called", `${user}:call`);
+    await shows("inbox", `${user}:${user}`);
+    for (const id of ["greeting", "messages"]) await shows(id, "DL_ERR_NOT_AUTHORIZED");
+  };
+
+  login.isValid = false;
+  await page.goto(network.url);
+  await shows("state", "refused undefined");
+  await logIn("ann");
+  for (let first = 0; first < 200; first += 40) {
+    if (first > 0) await page.click("#next");
+    await showsList("ann", first);
+  }
+  assert.equal(stats().failures["DL_ERR_SYSTEM_BUSY"], undefined, "old watches end before new watches begin");
+
+  await drumline.object(Team, "red").invite("ann");
+  await shows("greeting", "ann:member");
+  await shows("messages", "ann:welcome");
+
+  Object.assign(login, { token: "second", isValid: false });
+  await shows("state", "refused undefined");
+  assert.doesNotMatch(await page.innerText("#list"), /ann/);
+  await shows("inbox", "");
+
+  await logIn("bob");
+  await showsList("bob", 160);
+  assert.doesNotMatch(await page.innerText("main"), /ann/);
+  await eventually("the list and the inbox are watched", () => stats().watches === 41);
   assert.deepEqual(complaints, []);
 });

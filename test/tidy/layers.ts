@@ -110,13 +110,14 @@ export const LAYERS: readonly Layer[] = [
     packages: [],
   },
   {
-    // Runs in browsers, too. The files of objects give only types.
+    // Runs in browsers, too.
     folder: "shared/web/react/",
     may: [
       "shared/web/browser/",
       "shared/codec/arguments.ts",
-      "shared/objects/definition.ts",
-      "shared/objects/follow.ts",
+      "shared/codec/backoff.ts",
+      "shared/errors.ts",
+      ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: ["react"],
   },

@@ -120,8 +120,8 @@ export class Calls {
     this.#waiting = new Set(this.#open.values());
   }
 
-  failAll(code: ErrorCode, detail?: string): void {
-    for (const call of this.#open.values()) fail(call, code, detail);
+  failAll(code: ErrorCode, detail?: string, lastId = Infinity): void {
+    for (const call of this.#open.values()) if (call.id <= lastId) fail(call, code, detail);
   }
 }
 

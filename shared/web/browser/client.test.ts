@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ObjectDefinition } from "../../objects/definition.js";
+import { watchSource } from "../react/sources.js";
+import { subscribe } from "../react/stores.js";
 import { type Address, type BrowserOptions, connect } from "./index.js";
 import type { CallRequest, Failure, Reply, Request } from "./protocol.js";
 import { decode, encode } from "./values.js";
@@ -347,6 +349,50 @@ for (const keepLoops of [true, false]) {
     assert.throws(() => page.reconnect(), { code: "DL_ERR_CLOSED" });
   });
 }
+
+test("a call belongs to the login under which it was made", async (t) => {
+  const { page, room, reply, sent, lose, pass } = begin(t);
+  const textsOf = (requests: CallRequest[]) => requests.map(({ args }) => decode(args));
+  const refused = (call: Promise<unknown>, outcome: string) =>
+    assert.rejects(call, { code: "DL_ERR_NOT_LOGGED_IN", outcome });
+  reply(WELCOME);
+  const former = [refused(room.say("of ann"), "unknown")];
+  page.reconnect();
+  former.push(refused(room.say("of a login that never connected"), "rejected"));
+  page.reconnect();
+  const ofBob = [refused(room.say("of bob"), "unknown")];
+  reply({ ...WELCOME, caller: "bob" });
+  assert.deepEqual(textsOf(sent()), [["of bob"]]);
+  await Promise.all(former);
+  // Another tab changes the cookie, so this page does not call reconnect.
+  lose();
+  ofBob.push(refused(room.say("of bob, without a connection"), "rejected"));
+  await pass(250);
+  reply(WELCOME);
+  assert.deepEqual(sent(), []);
+  await Promise.all(ofBob);
+});
+
+test("a hook does not try again after an error that no retry can cure", async (t) => {
+  const { page, room, reply, sent, pass } = begin(t);
+  reply(WELCOME);
+  const retries: Record<string, number> = {};
+  for (const code of ["INVALID_ARGUMENT", "OBJECT_REPLACED", "NOT_LOGGED_IN", "COMMAND_FAILED"]) {
+    const unsubscribe = subscribe(
+      page,
+      code,
+      () => watchSource(() => room.watch("count")),
+      () => {},
+    );
+    await pass(0);
+    reply({ ...FAILURE, id: sent().at(-1)?.id ?? 0, code: `DL_ERR_${code}` });
+    await pass(0);
+    await pass(5_000);
+    retries[code] = sent().length;
+    unsubscribe();
+  }
+  assert.deepEqual(retries, { INVALID_ARGUMENT: 0, OBJECT_REPLACED: 0, NOT_LOGGED_IN: 0, COMMAND_FAILED: 1 });
+});
 
 test("replies arrive in the parts of two lanes, and a new connection drops half of one", async (t) => {
   const { room, welcome, reply, lose, pass } = begin(t);

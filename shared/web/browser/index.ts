@@ -8,8 +8,8 @@ import { FOLLOW_OPTIONS, startOf } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import { Calls } from "./calls.js";
+import { IS_LOGGED_OUT, ORIGIN, type Origin } from "./internals.js";
 import { type Address, type ConnectionState, Link, type SocketClass } from "./link.js";
-import { ORIGIN, type Origin } from "./origin.js";
 import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
 import { returnedBy } from "./replies.js";
 import { Subscriptions } from "./subscriptions.js";
@@ -84,6 +84,10 @@ export class BrowserClient {
   readonly #keepsLoops: boolean | undefined;
   readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
+  /** The last id before a `reconnect` that has not led to a connection yet. Later calls belong to the next login. */
+  #lastIdOfLogin = Infinity;
+  /** @internal */
+  [IS_LOGGED_OUT] = false;
   #isClosed = false;
   #lastId = 0;
   #hasWarned = false;
@@ -94,6 +98,7 @@ export class BrowserClient {
     const { timeoutMs = TIMEOUT_MS, onState, keepLoops, WebSocket } = options;
     const onChange = (): void => {
       const { state, reason } = this;
+      if (state === "refused" || state === "open") this[IS_LOGGED_OUT] = state === "refused";
       this.#failIfEnded();
       // `onState` is written for a page, and may use its globals.
       if (this.#link.isIdle) return;
@@ -195,11 +200,13 @@ export class BrowserClient {
   }
 
   /**
-   * Connects anew at once, for example after a login. Handles, open calls and running loops go on. Loops outlast the
-   * state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
+   * Connects anew at once, for example after a login. Handles and running loops go on, and so do open calls unless
+   * another user has logged in. Calls that you make afterwards belong to the new login. Loops outlast the state `refused`
+   * only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
    */
   reconnect(): void {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);
+    this.#lastIdOfLogin = this.#lastId;
     this.#subscriptions.resume();
     this.#link.reconnect();
     this.#failIfEnded();
@@ -214,7 +221,10 @@ export class BrowserClient {
 
   #onWelcome({ caller }: Welcome): void {
     // Under another name the hosts would not recognize a repeat, and the call would be another user's.
-    if (caller !== (this.#caller ?? caller)) this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in");
+    if (caller !== (this.#caller ?? caller)) {
+      this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in", this.#lastIdOfLogin);
+    }
+    this.#lastIdOfLogin = Infinity;
     this.#caller = caller;
     this.#calls.repeatAll();
     this.#subscriptions.repeatAll();

@@ -90,7 +90,10 @@ export interface Answer {
   readonly refusal: string | undefined;
 }
 
-/** All rows after the reader's position up to the key `upTo`, as an encoded list of key and encoded value. */
+/**
+ * All rows after the reader's position up to the key `upTo`, as an encoded list of key and encoded value. From version
+ * 0.5 on, a server answers each `follow` that it accepts, even if the list is empty.
+ */
 export interface Rows {
   readonly kind: "rows";
   readonly id: number;

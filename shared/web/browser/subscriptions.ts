@@ -6,8 +6,9 @@
  * repeated. A browser cannot stop reading from a WebSocket, so the server sends only as much as the loop has taken.
  */
 import { OpError } from "../../errors.js";
-import { type Position, rowOf } from "../../objects/cursor.js";
+import { cursorOf, type Position, rowOf } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
+import { ON_POSITION, type PositionListener } from "./internals.js";
 import { jittered, type Link } from "./link.js";
 import {
   type Answer,
@@ -56,8 +57,8 @@ export class Subscriptions {
   /** Nothing is sent until the loop asks for its first value. */
   open(wanted: Wanted, signal: AbortSignal | undefined): ObjectWatch<unknown> {
     const one: Subscription = { wanted, id: 0, inbox: [], taken: 0, end: undefined, retry: undefined, wake() {} };
-    const values = this.#read(one, signal);
-    const watch: ObjectWatch<unknown> = {
+    const values = this.#read(one, signal, (cursor) => watch[ON_POSITION]?.(cursor));
+    const watch: ObjectWatch<unknown> & PositionListener = {
       next: () => values.next(),
       // A generator that waits for a reply would not handle `return` until that arrives.
       return: () => {
@@ -69,7 +70,11 @@ export class Subscriptions {
     return watch;
   }
 
-  async *#read(one: Subscription, signal: AbortSignal | undefined): AsyncGenerator<unknown> {
+  async *#read(
+    one: Subscription,
+    signal: AbortSignal | undefined,
+    onPosition: (cursor: string) => void,
+  ): AsyncGenerator<unknown> {
     const leave = (): void => this.#finish(one, "left");
     const hasLeft = (): boolean => one.end === "left";
     one.end = signal?.aborted === true ? "left" : this.#end;
@@ -86,6 +91,7 @@ export class Subscriptions {
           for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
             if (!hasLeft()) yield rowOf(reply.born, key, decode(value));
           }
+          if (!hasLeft()) onPosition(cursorOf(reply.born, reply.upTo));
           this.#take(one, reply);
         } else if (reply !== undefined) {
           if (!isSame(reply, last)) yield returnedBy(reply);

@@ -58,9 +58,9 @@ export class Feeds {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
     const name = JSON.stringify([followed.type, followed.key, followed.collection]);
-    while (outlet.isOpen) {
+    for (let isFirst = true; outlet.isOpen; isFirst = false) {
       while (outlet.isBlocked) await outlet.changed();
-      const { born, last, hasExisted } = position;
+      const { born, hasExisted } = position;
       const page = await pageAt(route.as(caller), followed, position, outlet.signal);
       while (outlet.isBlocked) await outlet.changed();
       if (page === undefined) {
@@ -69,9 +69,10 @@ export class Feeds {
         return;
       }
       reader.stamp = page.stamp;
-      // The browser must know all of its position, to go on from there after a lost connection.
+      // The page must know all of its position, to go on from there after a lost connection. The first reply leaves even
+      // without rows: it says where `last` begins, and tells a hook that was refused before that it is allowed now.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
-      if (page.rows.length > 0 || born !== position.born || last !== undefined || appears) {
+      if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
         outlet.send(appears ? { ...reply, object: "exists" } : reply);
       }

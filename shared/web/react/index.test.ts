@@ -1,4 +1,4 @@
-/** Tests the types of the hooks, rendering on a server, and the stores. test/e2e/react.long.test.ts has a browser. */
+/** Tests the types of the hooks, rendering on a server, and the stores on a real server. See also model.test.ts. */
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { createElement } from "react";
@@ -14,10 +14,11 @@ import { type FollowResult, useConnection, useFollow, useWatch } from "./index.j
 import { followSource } from "./sources.js";
 import { snapshotOf, subscribe } from "./stores.js";
 
+const banned = new Set(["eve"]);
 const Room = defineObject("room", {
   initial: () => ({ count: 0 }),
   collections: { messages: collection<string, number>({ follow: true }) },
-  authorize: (caller) => caller !== "eve",
+  authorize: (caller) => caller === undefined || !banned.has(caller),
   commands: {
     say: ({ collections }, text: string) => collections.messages.append(text),
     clear: ({ remove }) => remove(),
@@ -46,9 +47,15 @@ test("a server renders the hooks empty, and their types come from the handle", (
     // @ts-expect-error: the answer is a number
     useWatch(room, "times", 2).value satisfies string | undefined;
     const { state, reason, caller } = useConnection(client);
-    return [value, texts.length, state, reason, caller];
+    const skipped = useWatch(caller === undefined ? undefined : room, "times", 2);
+    skipped.value satisfies number | undefined;
+    // @ts-expect-error: a handle that may be undefined keeps its types
+    useFollow(caller === undefined ? undefined : room, "massages");
+    const code: string | undefined = skipped.error?.code;
+    void ({ rows: [], error: new Error("a result that a test has made") } satisfies FollowResult<never>);
+    return [value, texts.length, state, reason, caller, code];
   });
-  assert.equal(html, ",0,connecting,,");
+  assert.equal(html, ",0,connecting,,,");
 });
 
 test("a hook says what is wrong with its arguments", () => {
@@ -70,9 +77,11 @@ async function follow(t: TestContext, key: string, start: { after?: number; last
   t.after(subscribe(page, "id", sourceOf, () => {}));
   const shown = (): string => {
     const { rows = [], error } = (snapshotOf(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
-    return [...rows.map(({ value }) => value), ...(error === undefined ? [] : [Object(error).code])].join();
+    return [...rows.map(({ value }) => value), ...(error === undefined ? [] : [error.code])].join();
   };
   return {
+    attachment,
+    snapshot: () => snapshotOf(page, "id"),
     room: drumline.object(Room, key),
     shows: (expected: string) => eventually(`it shows "${expected}"`, () => shown() === expected),
     logIn(name: string): void {
@@ -82,12 +91,12 @@ async function follow(t: TestContext, key: string, start: { after?: number; last
   };
 }
 
-test("a store goes on behind its last row after a refusal, and forgets the rows of another user", async (t) => {
+test("a store hides its rows after a logout, goes on behind them for the same user, and forgets them for another", async (t) => {
   await drumline.object(Room, "users").say("a");
   const { room, shows, logIn } = await follow(t, "users", { last: 1 });
   await shows("a");
   logIn("");
-  await shows("a,DL_ERR_NOT_LOGGED_IN");
+  await shows("DL_ERR_NOT_LOGGED_IN");
   for (const text of ["b", "c"]) await room.say(text);
   logIn("ann");
   await shows("a,b,c");
@@ -95,6 +104,18 @@ test("a store goes on behind its last row after a refusal, and forgets the rows 
   await shows("DL_ERR_NOT_AUTHORIZED");
   logIn("bob");
   await shows("c");
+});
+
+test("a refused store keeps its result while it tries again, and drops the error even if no row comes", async (t) => {
+  const { attachment, snapshot, shows, logIn } = await follow(t, "empty", {});
+  banned.add("joe");
+  logIn("joe");
+  await shows("DL_ERR_NOT_AUTHORIZED");
+  const [first, failures] = [snapshot(), () => attachment.stats().failures["DL_ERR_NOT_AUTHORIZED"] ?? 0];
+  await eventually("two retries", () => failures() >= 3);
+  assert.equal(snapshot(), first);
+  banned.delete("joe");
+  await shows("");
 });
 
 test("a store begins anew when its object is replaced, unless the page has earlier rows", async (t) => {

@@ -11,25 +11,25 @@ import { invalid } from "../../codec/arguments.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
 import type { BrowserClient, ConnectionState } from "../browser/index.js";
-import { ORIGIN, type Origin } from "../browser/origin.js";
+import { ORIGIN, type Origin } from "../browser/internals.js";
 import { encode } from "../browser/values.js";
-import { followSource, NO_ROWS, NO_VALUE, watchSource } from "./sources.js";
-import { type Source, snapshotOf, subscribe } from "./stores.js";
+import { followSource, NO_ROWS, NO_VALUE, type Source, watchSource } from "./sources.js";
+import { snapshotOf, subscribe, userOf } from "./stores.js";
 
 /** What `useWatch` returns. */
 export interface WatchResult<Value> {
-  /** The newest answer. Undefined until the first one has arrived. */
+  /** The newest answer. Undefined until the first one has arrived, and while nobody is logged in. */
   readonly value: Value | undefined;
-  /** The `Refusal` or `OpError` that has ended the watch. It begins again with the next connection. */
-  readonly error: Error | undefined;
+  /** The `Refusal` or `OpError` of the last attempt. The hook tries again, unless no retry can cure the error. */
+  readonly error: (Error & { readonly code?: string }) | undefined;
 }
 
 /** What `useFollow` returns. */
 export interface FollowResult<Row> {
-  /** The rows so far, oldest first. */
+  /** The rows so far, oldest first. Empty while nobody is logged in. */
   readonly rows: readonly Row[];
-  /** The `OpError` that has ended the loop. It goes on behind its last row with the next connection. */
-  readonly error: Error | undefined;
+  /** The `OpError` of the last attempt. The hook tries again where it was, unless no retry can cure the error. */
+  readonly error: (Error & { readonly code?: string }) | undefined;
 }
 
 /** Where `useFollow` begins. Without either option it begins with the first row. */
@@ -46,7 +46,7 @@ export interface ConnectionStatus {
   readonly state: ConnectionState;
   /** Why the last connection or attempt has ended, as a text for people. Empty while the state is `open`. */
   readonly reason: string;
-  /** The name that `authenticate` returned for the last connection. Undefined before the first one. */
+  /** The name that `authenticate` returned for the last connection. Undefined while nobody is logged in. */
   readonly caller: string | undefined;
 }
 
@@ -61,6 +61,7 @@ type QueryOf<Definition extends ObjectDefinition, Name> = Signature<
 /**
  * Watches a query, and renders the component again with each new answer. Components that watch the same query of the
  * same object with equal arguments share one watch. The handle and the arguments may be made anew in each render.
+ * While the handle is `undefined`, the hook watches nothing and has no value.
  *
  * @example
  * ```ts
@@ -77,15 +78,26 @@ type QueryOf<Definition extends ObjectDefinition, Name> = Signature<
  * ```
  */
 export function useWatch<Definition extends ObjectDefinition, Name extends keyof Definition["queries"] & string>(
-  handle: ObjectHandle<Definition>,
+  handle: ObjectHandle<Definition> | undefined,
   query: Name,
   ...args: QueryOf<Definition, Name>["args"]
 ): WatchResult<QueryOf<Definition, Name>["answer"]> {
+  return useStore(handle === undefined ? undefined : watchOf(handle, query, args), NO_VALUE);
+}
+
+/** What a hook reads. Hooks with the same client and id share a store. */
+interface Target {
+  readonly client: BrowserClient;
+  readonly id: string;
+  sourceOf(): Source;
+}
+
+function watchOf(handle: object, query: string, args: readonly unknown[]): Target {
   const { client, type, key } = originOf(handle, "useWatch");
   const id = JSON.stringify(["watch", type, key, query, encode(args, `the arguments of ${type}.${query}`).join()]);
   // The handle is a new one without a signal, because other components may share the watch.
   const watch = () => (client.object(type, key) as unknown as Watchable).watch(query, ...args);
-  return useStore(client, id, NO_VALUE, () => watchSource(watch));
+  return { client, id, sourceOf: () => watchSource(watch) };
 }
 
 interface Watchable {
@@ -95,6 +107,7 @@ interface Watchable {
 /**
  * Follows a collection of an object, and renders the component again when rows have arrived. Each row is in the list
  * once, also after a lost connection. If the object is removed and made again, the list begins anew.
+ * While the handle is `undefined`, the hook follows nothing and has no rows.
  *
  * @example
  * ```ts
@@ -111,10 +124,14 @@ interface Watchable {
  * ```
  */
 export function useFollow<Definition extends ObjectDefinition, Name extends CollectionName<Definition>>(
-  handle: ObjectHandle<Definition>,
+  handle: ObjectHandle<Definition> | undefined,
   collection: Name,
   options: UseFollowOptions = {},
 ): FollowResult<FollowedRow<Definition, Name>> {
+  return useStore(handle === undefined ? undefined : followOf(handle, collection, options), NO_ROWS);
+}
+
+function followOf(handle: object, collection: string, options: UseFollowOptions): Target {
   const { client, type, key } = originOf(handle, "useFollow");
   const { after, last, ...others } = options;
   const [other] = Object.keys(others);
@@ -123,7 +140,7 @@ export function useFollow<Definition extends ObjectDefinition, Name extends Coll
   }
   const id = JSON.stringify(["follow", type, key, collection, { after, last }]);
   const follow = (start: UseFollowOptions) => client.follow(type, key, String(collection), start);
-  return useStore(client, id, NO_ROWS, () => followSource(follow, { after, last }));
+  return { client, id, sourceOf: () => followSource(follow, { after, last }) };
 }
 
 /**
@@ -160,18 +177,21 @@ export function useConnection(client: BrowserClient): ConnectionStatus {
   );
   const caller = useSyncExternalStore(
     onChange,
-    () => client.caller,
+    () => userOf(client),
     () => undefined,
   );
   return useMemo(() => ({ state, reason, caller }), [state, reason, caller]);
 }
 
-function useStore<Result>(client: BrowserClient, id: string, empty: Result, sourceOf: () => Source): Result {
+function useStore<Result>(target: Target | undefined, empty: Result): Result {
   // biome-ignore lint/correctness/useExhaustiveDependencies: the id says everything that `sourceOf` depends on.
-  const onChange = useCallback((listener: () => void) => subscribe(client, id, sourceOf, listener), [client, id]);
+  const onChange = useCallback(
+    (listener: () => void) => (target ? subscribe(target.client, target.id, target.sourceOf, listener) : () => {}),
+    [target?.client, target?.id],
+  );
   return useSyncExternalStore(
     onChange,
-    () => (snapshotOf(client, id) as Result | undefined) ?? empty,
+    () => (target && (snapshotOf(target.client, target.id) as Result | undefined)) ?? empty,
     () => empty,
   );
 }

@@ -1,32 +1,59 @@
 /** What a store keeps of a watch, and of `follow`. */
 import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
-import type { Source } from "./stores.js";
+import { ON_POSITION, type PositionListener } from "../browser/internals.js";
 
 export const NO_VALUE = Object.freeze({ value: undefined, error: undefined });
 export const NO_ROWS = Object.freeze({ rows: Object.freeze([]), error: undefined });
+
+/** What differs between a watch and `follow`. A source remembers what its loops have delivered. */
+export interface Source {
+  /** The result of a hook that has nothing to show. */
+  readonly empty: object;
+  /** Begins a loop where the last loop ended. `onAccepted` reports a reply of the server that may have no value. */
+  open(onAccepted: () => void): ObjectWatch<unknown>;
+  add(value: unknown): void;
+  /** True if the error only means that the store must begin anew. */
+  isOutdatedBy(error: unknown): boolean;
+  /** The result of the hook, without its `error`. */
+  content(): object;
+}
 
 type Start = Pick<FollowOptions<number | string>, "after" | "last">;
 
 export function watchSource(open: () => ObjectWatch<unknown>): Source {
   let value: unknown;
   return {
+    empty: NO_VALUE,
     open,
     add(answer) {
       value = answer;
     },
     isOutdatedBy: () => false,
-    snapshot: (error) => ({ value, error }),
+    content: () => ({ value }),
   };
 }
 
 export function followSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): Source {
   const rows: CursorRow[] = [];
+  // A list that began with `last` has a position before it has a row.
+  let position = start;
   return {
-    open: () => follow(rows.length === 0 ? start : { after: rows.at(-1)?.cursor }),
-    add: (row) => void rows.push(row as CursorRow),
+    empty: NO_ROWS,
+    open(onAccepted) {
+      const loop: ObjectWatch<unknown> & PositionListener = follow(position);
+      loop[ON_POSITION] = (after) => {
+        position = { after };
+        onAccepted();
+      };
+      return loop;
+    },
+    add(row: CursorRow) {
+      rows.push(row);
+      position = { after: row.cursor };
+    },
     // With `after`, the page has earlier rows of its own, and must learn that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
-    snapshot: (error) => ({ rows: [...rows], error }),
+    content: () => ({ rows: [...rows] }),
   };
 }

@@ -1,70 +1,156 @@
 /**
  * Runs one loop for all components that want the same watch or `follow`, and holds what they render.
  *
- * Invariants: a store exists only while components subscribe to it. Its snapshot is replaced and never changed. What
- * was read under one user's name is dropped when another user connects.
+ * Invariants: a store exists only while components subscribe to it. Its snapshot is replaced and never changed. What a
+ * store has read in one user's name is shown only while that user is logged in, and is dropped when another user connects.
  */
 
+import { backoffMs } from "../../codec/backoff.js";
+import type { ErrorCode } from "../../errors.js";
 import type { ObjectWatch } from "../../objects/definition.js";
+import { isRefusal } from "../../objects/refusal.js";
 import type { BrowserClient } from "../browser/index.js";
+import { IS_LOGGED_OUT } from "../browser/internals.js";
+import { jittered } from "../browser/link.js";
+import { encode } from "../browser/values.js";
+import type { Source } from "./sources.js";
 
-/** What differs between a watch and `follow`. It remembers what its loops have delivered. */
-export interface Source {
-  /** Begins a loop, behind what it has. */
-  open(): ObjectWatch<unknown>;
-  add(value: unknown): void;
-  /** True if the error only means that the store must begin anew. */
-  isOutdatedBy(error: unknown): boolean;
-  snapshot(error: Error | undefined): object;
-}
+const RETRY_MS = 500;
+/** With jitter a pause has up to 15 s. That leaves 15 s of the promised 30 s for the wait behind other retries. */
+const RETRY_MAX_MS = 10_000;
+/** A page makes at most five retries a second, however many of its hooks have failed. */
+const RETRY_GAP_MS = 200;
+/** No retry on the same connection can cure these errors. */
+const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
 /** The stores of a client are a property of it, so they end with it, and a module that is loaded again finds them. */
-const STORES = Symbol.for("drumline.stores");
+const STORES = Symbol.for("drumline.pageStores");
 
-type Owner = BrowserClient & { [STORES]?: Map<string, Store> };
+type Client = BrowserClient & { [STORES]?: PageStores };
+type Timer = ReturnType<typeof setTimeout>;
 
-export function snapshotOf(client: Owner, id: string): object | undefined {
-  return client[STORES]?.get(id)?.snapshot;
+/** The name of the user who is logged in. A lost connection does not end a login, and a refusal does. */
+export function userOf(client: BrowserClient): string | undefined {
+  return client.state === "refused" || Reflect.get(client, IS_LOGGED_OUT) ? undefined : client.caller;
+}
+
+/** Undefined while there is nothing to show. */
+export function snapshotOf(client: Client, id: string): object | undefined {
+  return client[STORES]?.byId.get(id)?.snapshot;
 }
 
 /** Returns the function that ends the subscription. */
-export function subscribe(client: Owner, id: string, sourceOf: () => Source, listener: () => void): () => void {
-  client[STORES] ??= new Map();
+export function subscribe(client: Client, id: string, sourceOf: () => Source, listener: () => void): () => void {
+  client[STORES] ??= new PageStores();
   const stores = client[STORES];
-  const store = stores.get(id) ?? new Store(client, sourceOf);
-  stores.set(id, store);
+  const store = stores.byId.get(id) ?? new Store(client, stores.retries, sourceOf);
+  stores.byId.set(id, store);
   store.listeners.add(listener);
+  stores.gained.add(id);
+  stores.settleSoon();
   return () => {
     store.listeners.delete(listener);
-    // StrictMode subscribes again at once, and so does a component that takes the place of another one.
-    queueMicrotask(() => {
-      if (store.listeners.size > 0 || stores.get(id) !== store) return;
-      stores.delete(id);
-      store.close();
-    });
+    stores.lost.add(id);
+    stores.settleSoon();
   };
+}
+
+class PageStores {
+  readonly byId = new Map<string, Store>();
+  readonly retries = new RetryQueue();
+  /** The ids of the stores that have gained a component, and of those that have lost one. */
+  readonly gained = new Set<string>();
+  readonly lost = new Set<string>();
+  #isSettling = false;
+
+  /**
+   * Waits until React has run all effects of a render. StrictMode subscribes again at once, and so does a component that
+   * takes the place of another one, so a store without components may still be needed.
+   */
+  settleSoon(): void {
+    if (!this.#isSettling) queueMicrotask(() => this.#settle());
+    this.#isSettling = true;
+  }
+
+  /** Old loops end before new loops begin, because the server limits the watches of a page. */
+  #settle(): void {
+    this.#isSettling = false;
+    for (const id of this.lost) {
+      this.lost.delete(id);
+      const store = this.byId.get(id);
+      if (store === undefined || store.listeners.size > 0) continue;
+      this.byId.delete(id);
+      store.close();
+    }
+    for (const id of this.gained) {
+      this.gained.delete(id);
+      this.byId.get(id)?.start();
+    }
+  }
+}
+
+/** Runs the retries of a page that are due, in their order and `RETRY_GAP_MS` apart. */
+class RetryQueue {
+  readonly #due = new Set<() => void>();
+  #gap: Timer | undefined;
+
+  add(retry: () => void): void {
+    this.#due.add(retry);
+    if (this.#gap === undefined) this.#runNext();
+  }
+
+  delete(retry: () => void): void {
+    this.#due.delete(retry);
+  }
+
+  #runNext(): void {
+    const [retry] = this.#due;
+    this.#gap = retry && setTimeout(() => this.#runNext(), RETRY_GAP_MS);
+    if (retry === undefined) return;
+    this.#due.delete(retry);
+    retry();
+  }
 }
 
 class Store {
   readonly listeners = new Set<() => void>();
-  /** Undefined until there is something to show. */
-  snapshot: object | undefined;
   readonly #client: BrowserClient;
+  readonly #retries: RetryQueue;
   readonly #sourceOf: () => Source;
   readonly #stopListening: () => void;
   #source: Source;
-  #caller: string | undefined;
+  #snapshot: object | undefined;
+  /** The user who was logged in at the last change of the connection. */
+  #user: string | undefined;
+  /** The user in whose name the source was read. If that user logs in again, the store goes on where it was. */
+  #owner: string | undefined;
   #loop: ObjectWatch<unknown> | undefined;
   #error: Error | undefined;
-  #publishing: ReturnType<typeof setTimeout> | undefined;
+  /** Failed loops since the last answer. */
+  #failures = 0;
+  /** The pause before a retry. */
+  #pause: Timer | undefined;
+  #publishing: Timer | undefined;
 
-  constructor(client: BrowserClient, sourceOf: () => Source) {
+  constructor(client: BrowserClient, retries: RetryQueue, sourceOf: () => Source) {
     this.#client = client;
+    this.#retries = retries;
     this.#sourceOf = sourceOf;
     this.#source = sourceOf();
-    this.#caller = client.caller;
+    this.#user = userOf(client);
+    this.#owner = this.#user;
     this.#stopListening = client.onChange(() => this.#onConnection());
-    void this.#run();
+  }
+
+  /** The client tells its listeners one by one, so React may render the next user before this store has heard of it. */
+  get snapshot(): object | undefined {
+    return this.#user === userOf(this.#client) ? this.#snapshot : undefined;
+  }
+
+  /** Begins the first loop. A store that has failed ends its pause, so that a new component gets no old error. */
+  start(): void {
+    if (this.#pause !== undefined) this.#queueRetry();
+    else if (this.#loop === undefined && this.#error === undefined) this.#run();
   }
 
   close(): void {
@@ -74,56 +160,93 @@ class Store {
   }
 
   #onConnection(): void {
-    const { state, caller } = this.#client;
-    if (state !== "open") return;
-    const isAnotherUser = caller !== (this.#caller ?? caller);
-    this.#caller = caller;
-    if (isAnotherUser || this.#error !== undefined) this.#restart(isAnotherUser);
+    const user = userOf(this.#client);
+    const hasChanged = user !== this.#user;
+    const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
+    this.#user = user;
+    this.#owner = user ?? this.#owner;
+    // An error belongs to its login too: a `Refusal` has data.
+    const hasOldError = this.#error !== undefined && (hasChanged || this.#client.state === "open");
+    if (isAnotherUser || hasOldError) this.#restart(isAnotherUser);
+    else if (hasChanged && this.#snapshot !== undefined) this.#publish();
   }
 
   #restart(forgets: boolean): void {
     this.#leave();
     if (forgets) this.#source = this.#sourceOf();
     this.#error = undefined;
+    this.#failures = 0;
+    this.#run();
     this.#publish();
-    void this.#run();
   }
 
+  /** Ends the loop, or the wait for a retry. */
   #leave(): void {
     void this.#loop?.return();
     this.#loop = undefined;
+    clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#retries.delete(this.#run);
   }
 
+  readonly #run = (): void => void this.#read();
+
   /** Never rejects. */
-  async #run(): Promise<void> {
+  async #read(): Promise<void> {
     let loop: ObjectWatch<unknown> | undefined;
     try {
-      loop = this.#source.open();
+      loop = this.#source.open(() => {
+        if (loop === this.#loop && this.#error !== undefined) this.#onAnswer();
+      });
       this.#loop = loop;
       for await (const value of loop) {
         if (loop !== this.#loop) return;
         this.#source.add(value);
-        this.#publishSoon();
+        this.#onAnswer();
       }
     } catch (error) {
-      if (loop !== this.#loop) return;
-      if (this.#source.isOutdatedBy(error)) this.#restart(true);
-      else {
-        this.#error = error as Error;
-        this.#publish();
-      }
+      if (loop === this.#loop) this.#onFailure(error as Error);
     }
   }
 
-  /** The rows of one message come in one turn. A copy of the list and a render for each would take quadratic time. */
-  #publishSoon(): void {
+  #onAnswer(): void {
+    this.#error = undefined;
+    this.#failures = 0;
+    // The rows of one message come in one turn. A copy of the list and a render for each would take quadratic time.
     this.#publishing ??= setTimeout(() => this.#publish());
+  }
+
+  #onFailure(error: Error): void {
+    if (this.#source.isOutdatedBy(error)) {
+      this.#restart(true);
+      return;
+    }
+    this.#leave();
+    if (isRefusal(error) || !FINAL.includes(Object(error).code)) {
+      const pauseMs = jittered(backoffMs(RETRY_MS, RETRY_MAX_MS, this.#failures++));
+      this.#pause = setTimeout(() => this.#queueRetry(), pauseMs);
+    }
+    // A retry that fails in the same way causes no render, and does not run the effects that depend on `error`.
+    if (this.#error !== undefined && textOf(error) === textOf(this.#error)) return;
+    this.#error = error;
+    this.#publish();
+  }
+
+  #queueRetry(): void {
+    this.#leave();
+    this.#retries.add(this.#run);
   }
 
   #publish(): void {
     clearTimeout(this.#publishing);
     this.#publishing = undefined;
-    this.snapshot = this.#source.snapshot(this.#error);
+    const content = this.#user === undefined ? this.#source.empty : this.#source.content();
+    this.#snapshot = { ...content, error: this.#error };
     for (const listener of this.listeners) listener();
   }
+}
+
+/** Equal for two errors that a component cannot tell apart. */
+function textOf(error: Error): string {
+  return `${error} ${isRefusal(error) ? encode(error.data) : ""}`;
 }
