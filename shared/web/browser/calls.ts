@@ -8,7 +8,7 @@
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
 import type { Link } from "./link.js";
 import { type Answer, type CallRequest, type Failure, type Invocation, LATE_MS } from "./protocol.js";
-import { errorOf, excessOf, unreadableOf } from "./replies.js";
+import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
 /** More than one correction is needed only if a clock steps again during the call. */
@@ -29,7 +29,7 @@ export class Calls {
   readonly #link: Link;
   /** Pages without HTTPS have no `randomUUID`. */
   readonly #page = crypto.getRandomValues(new Uint32Array(4)).join("-");
-  /** By rising id. */
+  /** The calls without a result, in the order of their ids. */
   readonly #open = new Map<number, Call>();
   /** Calls to send on this connection. */
   #waiting = new Set<Call>();
@@ -76,18 +76,18 @@ export class Calls {
       const [first = id] = this.#open.keys();
       const timing = { latestMs, confirmed: first - 1, timeoutMs: leftOf(call) };
       const bytes = encode({ kind: "call", id, page: this.#page, ...invocation, ...timing } satisfies CallRequest);
-      const unreadable = unreadableOf(invocation.args, welcome);
-      if (unreadable !== undefined) {
-        fail(call, unreadable.code, detailOf(unreadable));
+      const dateError = dateErrorOf(invocation.args, welcome);
+      if (dateError !== undefined) {
+        fail(call, dateError.code, detailOf(dateError));
         continue;
       }
-      const excess = excessOf(bytes, welcome);
-      if (excess === undefined) {
+      const sizeError = sizeErrorOf(bytes, welcome);
+      if (sizeError === undefined) {
         call.attempts += 1;
         this.#sent.add(id);
         return bytes;
       }
-      fail(call, excess.code, `${invocation.name} has ${bytes.length} bytes, at most ${welcome?.messageBytes}`);
+      fail(call, sizeError.code, `${invocation.name} has ${bytes.length} bytes, at most ${welcome?.messageBytes}`);
     }
     return undefined;
   }

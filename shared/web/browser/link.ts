@@ -66,10 +66,10 @@ const BACKOFF_MAX_MS = 10_000;
 const STABLE_MS = 5_000;
 /** Longer than the server waits for `authenticate`. */
 const WELCOME_MS = 15_000;
-/** Time for any message to arrive when the connection is in doubt. */
+/** Time for any message to arrive while the connection is probed. */
 const PROBE_MS = 4_000;
-/** After these the network may be another one. `visibilitychange` bubbles from the document. */
-const DOUBTS = ["online", "visibilitychange"];
+/** After these events the network may have changed, so the link is probed. `visibilitychange` bubbles from the document. */
+const PROBE_EVENTS = ["online", "visibilitychange"];
 /** Intervals of the heartbeat without any message after which the connection counts as lost. */
 const SILENT_BEATS = 2.5;
 /** If the two clocks of this machine move apart by more than this, it has slept. */
@@ -88,12 +88,12 @@ export class Link {
   reason = "";
   /** True outside a page if the client cannot connect there, as while a server renders. It then does nothing. */
   readonly isIdle: boolean = true;
-  /** Of the present connection, or of the last one. */
+  /** The welcome of the present connection, or of the last connection. */
   welcome: Welcome | undefined;
   readonly #user: LinkUser;
   /** The reply that arrives in parts, for each lane. */
   readonly #wholes = new Map<number, Uint8Array>();
-  /** What the address function has returned for the present attempt. */
+  /** Set while the present attempt uses the promise of an address function. */
   #asking: object | undefined;
   #socket: Socket | undefined;
   #allowance: Allowance | undefined;
@@ -102,7 +102,7 @@ export class Link {
   #pacing: Timer | undefined;
   #failures = 0;
   #isProbing = false;
-  /** The attempt before this one was refused. */
+  /** True if the previous attempt was refused. */
   #wasRefused = false;
   #openedMs = 0;
   #timeOffsetMs = 0;
@@ -148,7 +148,7 @@ export class Link {
     }
   }
 
-  /** Sends what the server has asked for, which does not count for the rate. */
+  /** Sends an acknowledgment at once. Acknowledgments do not count for the rate. */
   acknowledge(request: Request): void {
     if (this.state === "open") this.#socket?.send(encode(request) as never);
   }
@@ -170,7 +170,7 @@ export class Link {
   }
 
   #listen(how: "add" | "remove"): void {
-    for (const type of DOUBTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
+    for (const type of PROBE_EVENTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
   }
 
   /** A server of version 0.3 cannot be asked, so its connection is replaced unless a message happens to arrive. */
@@ -208,7 +208,7 @@ export class Link {
       this.#open(url);
       return true;
     }
-    // A function may return the same promise again, so the attempt is known by one of its own.
+    // A function may return the same promise again, so a derived promise identifies the attempt.
     const asking: Promise<unknown> = Promise.resolve(url)
       .then((answer) => asking === this.#asking && this.#open(answer))
       .catch((error) => asking === this.#asking && this.#onLost(String(error)));

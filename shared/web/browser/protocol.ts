@@ -20,7 +20,7 @@ export const LATE_MS = 30_000;
 export const WINDOW_BYTES = 1024 * 1024;
 /** A page reports taken bytes in portions of at least this size. */
 export const TAKEN_BYTES = 64 * 1024;
-/** For the rate, a message counts once more for each of these. */
+/** For the rate, a message counts once more for each full `COUNTED_BYTES` of its size. */
 const COUNTED_BYTES = 16 * 1024;
 
 /** A command or query of one object. */
@@ -74,7 +74,7 @@ export interface Welcome {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
-  /** The server obeys `last` and `untilRemoved` of `follow`. Those before 0.4 would ignore them. */
+  /** The server obeys `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them. */
   readonly hasFollowOptions?: true;
   /** A server of version 0.3 lacks it, and cuts the connection off for a Date in arguments. */
   readonly takesDates?: true;
@@ -82,7 +82,7 @@ export interface Welcome {
   readonly takesPings?: true;
 }
 
-/** Of a call, or of a watch. With `refusal`, `value` is the data of the refusal. */
+/** The answer of a call or a watch. With `refusal`, `value` is the data of the refusal. */
 export interface Answer {
   readonly kind: "answer";
   readonly id: number;
@@ -113,7 +113,7 @@ export interface Failure {
   readonly outcome: Outcome;
   /** The time of the shard, if it refused the call's `latestMs`. */
   readonly timeMs: number | undefined;
-  /** The deployment is the reason, so a watch or `follow` is opened again. */
+  /** The failure is temporary, such as an election, so the client opens a watch or `follow` again. */
   readonly isPassing: boolean;
 }
 
@@ -139,14 +139,14 @@ export type Reply =
   | Part
   | { readonly kind: "beat"; readonly token: number; readonly timeMs: number };
 
-/** A token bucket for the messages of a page. The page's own is smaller than the server's, so it is never cut off. */
+/** A token bucket for the messages of a page. The page's bucket is smaller than the server's, so the page is never cut off. */
 export class Allowance {
   readonly #perMs: number;
   readonly #capacity: number;
   #left: number;
   #atMs: number;
 
-  /** It saves up for at most `seconds`. */
+  /** The bucket holds the messages of at most `seconds`. */
   constructor(perSecond: number, seconds: number, nowMs: number) {
     this.#perMs = perSecond / 1000;
     this.#capacity = perSecond * seconds;

@@ -16,13 +16,13 @@ export function errorOf({ code, detail }: Failure, outcome: Outcome): OpError {
 }
 
 /** The error for a request that the server would cut the connection off for. Undefined if it is small enough. */
-export function excessOf({ length }: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
+export function sizeErrorOf({ length }: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome === undefined || length <= welcome.messageBytes) return undefined;
   return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the request has ${length} bytes, at most ${welcome.messageBytes}`);
 }
 
 /** The error for arguments that the server cannot read, and would cut the connection off for. */
-export function unreadableOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
+export function dateErrorOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome?.takesDates === true || !holdsDate(args)) return undefined;
   return new OpError("DL_ERR_INVALID_ARGUMENT", "a Date in arguments needs version 0.4 on the web server");
 }

@@ -1,6 +1,6 @@
 /**
  * The watches and `follow` loops of a page. Each is opened again after a lost connection or a passing failure, under a
- * new id, so that late replies to the old one are dropped.
+ * new id, so that late replies to the old id are dropped.
  *
  * Invariant: the request of a `follow` always has the position of the last rows that arrived, so no row is lost or
  * repeated. A browser cannot stop reading from a WebSocket, so the server sends only as much as the loop has taken.
@@ -19,7 +19,7 @@ import {
   type WatchRequest,
   type Welcome,
 } from "./protocol.js";
-import { errorOf, excessOf, returnedBy, unreadableOf } from "./replies.js";
+import { dateErrorOf, errorOf, returnedBy, sizeErrorOf } from "./replies.js";
 import { decode, decodeEnvelope, encode } from "./values.js";
 
 const RETRY_MS = 1_000;
@@ -28,13 +28,13 @@ type Wanted = Omit<WatchRequest, "id"> | Omit<FollowRequest, "id">;
 
 interface Subscription {
   wanted: Wanted;
-  /** 0 while the server does not have it. */
+  /** The id of the request; 0 while the server does not have the subscription. */
   id: number;
   /** Replies that the page's loop has not read yet. A watch keeps only the newest answer. */
   inbox: (Answer | Rows)[];
   /** Bytes that are taken and not reported yet. */
   taken: number;
-  /** The loop ends at once if it has left. Otherwise it ends, or throws this error, when its inbox is empty. */
+  /** "left" ends the loop at once. After "removed" or an error, the loop first reads its inbox, and then ends or throws. */
   end: "left" | "removed" | OpError | undefined;
   retry: ReturnType<typeof setTimeout> | undefined;
   wake: () => void;
@@ -56,13 +56,21 @@ export class Subscriptions {
 
   /** Nothing is sent until the loop asks for its first value. */
   open(wanted: Wanted, signal: AbortSignal | undefined): ObjectWatch<unknown> {
-    const one: Subscription = { wanted, id: 0, inbox: [], taken: 0, end: undefined, retry: undefined, wake() {} };
-    const values = this.#read(one, signal, (cursor) => watch[ON_POSITION]?.(cursor));
+    const subscription: Subscription = {
+      wanted,
+      id: 0,
+      inbox: [],
+      taken: 0,
+      end: undefined,
+      retry: undefined,
+      wake() {},
+    };
+    const values = this.#read(subscription, signal, (cursor) => watch[ON_POSITION]?.(cursor));
     const watch: ObjectWatch<unknown> & PositionListener = {
       next: () => values.next(),
       // A generator that waits for a reply would not handle `return` until that arrives.
       return: () => {
-        this.#finish(one, "left");
+        this.#finish(subscription, "left");
         return values.return(undefined);
       },
       [Symbol.asyncIterator]: () => watch,
@@ -71,34 +79,34 @@ export class Subscriptions {
   }
 
   async *#read(
-    one: Subscription,
+    subscription: Subscription,
     signal: AbortSignal | undefined,
     onPosition: (cursor: string) => void,
   ): AsyncGenerator<unknown> {
-    const leave = (): void => this.#finish(one, "left");
-    const hasLeft = (): boolean => one.end === "left";
-    one.end = signal?.aborted === true ? "left" : this.#end;
+    const leave = (): void => this.#finish(subscription, "left");
+    const hasLeft = (): boolean => subscription.end === "left";
+    subscription.end = signal?.aborted === true ? "left" : this.#end;
     signal?.addEventListener("abort", leave);
-    if (one.end === undefined) {
-      this.#all.add(one);
-      this.#toOpen.add(one);
+    if (subscription.end === undefined) {
+      this.#all.add(subscription);
+      this.#toOpen.add(subscription);
       this.#link.flush();
     }
     try {
       for (let last: Answer | undefined; !hasLeft(); ) {
-        const reply = one.inbox.shift();
+        const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
           for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
             if (!hasLeft()) yield rowOf(reply.born, key, decode(value));
           }
           if (!hasLeft()) onPosition(cursorOf(reply.born, reply.upTo));
-          this.#take(one, reply);
+          this.#take(subscription, reply);
         } else if (reply !== undefined) {
           if (!isSame(reply, last)) yield returnedBy(reply);
           last = reply;
-        } else if (typeof one.end === "object") throw one.end;
-        else if (one.end === "removed") return;
-        else await new Promise<void>((resolve) => Object.assign(one, { wake: resolve }));
+        } else if (typeof subscription.end === "object") throw subscription.end;
+        else if (subscription.end === "removed") return;
+        else await new Promise<void>((resolve) => Object.assign(subscription, { wake: resolve }));
       }
     } finally {
       signal?.removeEventListener("abort", leave);
@@ -110,51 +118,59 @@ export class Subscriptions {
   next(): Uint8Array | undefined {
     const stopped = this.#toStop.shift();
     if (stopped !== undefined) return encode({ kind: "stop", id: stopped });
-    for (const one of this.#toOpen) {
-      this.#toOpen.delete(one);
+    for (const subscription of this.#toOpen) {
+      this.#toOpen.delete(subscription);
       const id = this.#nextId();
-      const bytes = encode({ ...one.wanted, id });
+      const bytes = encode({ ...subscription.wanted, id });
       const { welcome } = this.#link;
       const error =
-        excessOf(bytes, welcome) ??
-        ("args" in one.wanted ? unreadableOf(one.wanted.args, welcome) : lackOf(one.wanted, welcome));
+        sizeErrorOf(bytes, welcome) ??
+        ("args" in subscription.wanted
+          ? dateErrorOf(subscription.wanted.args, welcome)
+          : optionErrorOf(subscription.wanted, welcome));
       if (error === undefined) {
-        this.#byId.set(id, Object.assign(one, { id, taken: 0 }));
+        this.#byId.set(id, Object.assign(subscription, { id, taken: 0 }));
         return bytes;
       }
-      this.#finish(one, error);
+      this.#finish(subscription, error);
     }
     return undefined;
   }
 
   onReply(reply: Answer | Rows | Failure): void {
-    const one = this.#byId.get(reply.id);
-    if (one === undefined) return;
+    const subscription = this.#byId.get(reply.id);
+    if (subscription === undefined) return;
     if (reply.kind === "answer") {
-      one.inbox = [reply];
-      this.#take(one, reply);
+      subscription.inbox = [reply];
+      this.#take(subscription, reply);
     } else if (reply.kind === "rows") {
-      one.inbox.push(reply);
+      subscription.inbox.push(reply);
       const { born, upTo: after, object } = reply;
-      one.wanted = { ...one.wanted, kind: "follow", born, after, ...(object && { hasExisted: true }) };
-      delete (one.wanted as Position).last;
-      if (object === "removed") this.#finish(one, object);
+      subscription.wanted = {
+        ...subscription.wanted,
+        kind: "follow",
+        born,
+        after,
+        ...(object && { hasExisted: true }),
+      };
+      delete (subscription.wanted as Position).last;
+      if (object === "removed") this.#finish(subscription, object);
     } else {
-      this.#forget(one);
-      if (!reply.isPassing) this.#finish(one, errorOf(reply, "rejected"));
+      this.#forget(subscription);
+      if (!reply.isPassing) this.#finish(subscription, errorOf(reply, "rejected"));
       else {
-        one.retry = setTimeout(() => {
-          this.#toOpen.add(one);
+        subscription.retry = setTimeout(() => {
+          this.#toOpen.add(subscription);
           this.#link.flush();
         }, jittered(RETRY_MS));
       }
     }
-    one.wake();
+    subscription.wake();
   }
 
   /** Begins a new connection. */
   repeatAll(): void {
-    for (const one of this.#all) this.#forget(one);
+    for (const subscription of this.#all) this.#forget(subscription);
     this.#toOpen = new Set(this.#all);
     this.#toStop = [];
   }
@@ -162,7 +178,7 @@ export class Subscriptions {
   /** Ends all loops, also those that begin later. */
   endAll(end: "left" | OpError): void {
     this.#end = end;
-    for (const one of this.#all) this.#finish(one, end);
+    for (const subscription of this.#all) this.#finish(subscription, end);
   }
 
   /** Lets loops begin again after `endAll`. */
@@ -170,27 +186,27 @@ export class Subscriptions {
     this.#end = undefined;
   }
 
-  #take(one: Subscription, { id, value }: Answer | Rows): void {
-    if (id !== one.id) return;
-    one.taken += value.length;
-    if (one.taken < TAKEN_BYTES) return;
-    this.#link.acknowledge({ kind: "taken", id, bytes: one.taken });
-    one.taken = 0;
+  #take(subscription: Subscription, { id, value }: Answer | Rows): void {
+    if (id !== subscription.id) return;
+    subscription.taken += value.length;
+    if (subscription.taken < TAKEN_BYTES) return;
+    this.#link.acknowledge({ kind: "taken", id, bytes: subscription.taken });
+    subscription.taken = 0;
   }
 
-  #forget(one: Subscription): void {
-    clearTimeout(one.retry);
-    this.#byId.delete(one.id);
-    this.#toOpen.delete(one);
-    one.id = 0;
+  #forget(subscription: Subscription): void {
+    clearTimeout(subscription.retry);
+    this.#byId.delete(subscription.id);
+    this.#toOpen.delete(subscription);
+    subscription.id = 0;
   }
 
-  #finish(one: Subscription, end: NonNullable<Subscription["end"]>): void {
-    const { id } = one;
-    one.end = end;
-    this.#all.delete(one);
-    this.#forget(one);
-    one.wake();
+  #finish(subscription: Subscription, end: NonNullable<Subscription["end"]>): void {
+    const { id } = subscription;
+    subscription.end = end;
+    this.#all.delete(subscription);
+    this.#forget(subscription);
+    subscription.wake();
     if (id === 0) return;
     this.#toStop.push(id);
     this.#link.flush();
@@ -198,7 +214,7 @@ export class Subscriptions {
 }
 
 /** The error for options that the server would ignore. */
-function lackOf(wanted: Wanted, welcome: Welcome | undefined): OpError | undefined {
+function optionErrorOf(wanted: Wanted, welcome: Welcome | undefined): OpError | undefined {
   if (welcome?.hasFollowOptions || !("last" in wanted || "untilRemoved" in wanted)) return undefined;
   return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }

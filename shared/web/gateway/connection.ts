@@ -68,12 +68,12 @@ export class Connection {
   /** The last open call to each object. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
-  /** Of the failures of watches and `follow` that wait in the sender. */
+  /** Size of the failure replies to watches and `follow` that wait in the sender. */
   #failureBytes = 0;
   readonly #line: Line;
   /** Set once the page has said that it reads parts. Pages of version 0.3 get each reply at once and whole. */
   #sender: Sender | undefined;
-  /** The last of the calls whose answers found no room. They are repeated one after the other. */
+  /** The end of the queue of calls whose answers were dropped. These calls are repeated one after the other. */
   #lastRepeat: Promise<unknown> = Promise.resolve();
 
   constructor(context: ConnectionContext, caller: string, webSocket: WebSocket, socket: Duplex) {
@@ -102,7 +102,7 @@ export class Connection {
     });
     webSocket.on("close", () => this.#ending.abort());
     socket.on("data", ({ length }: Buffer) => this.#line.onReceived(length));
-    socket.on("drain", () => this.#goOn());
+    socket.on("drain", () => this.#resumeSending());
     this.send({
       kind: "welcome",
       takesDates: true,
@@ -135,13 +135,13 @@ export class Connection {
     else if (!this.signal.aborted) this.#sender.sendUpdate(frame);
   }
 
-  /** Writes past everything that waits in the sender. */
+  /** Writes a frame at once, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
     // A sender keeps the buffer of the socket small by itself.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
-  /** What waits already counts, and not the next reply, so that an answer of any size can be sent. */
+  /** Cuts the page off if too many bytes wait. The next reply does not count, so an answer of any size can be sent. */
   #isWithinLimit(waitingBytes: number): boolean {
     const { unreadBytes } = this.#context.settings.limits;
     if (waitingBytes > unreadBytes) this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
@@ -166,7 +166,7 @@ export class Connection {
     const { monitor } = this.#context;
     monitor.stats.cutOff[kind] += 1;
     this.close(CLOSE.policy, reason.slice(0, 120));
-    // These two happen to every application.
+    // An ended login and a silent page are normal, and need no warning.
     if (kind === "login" || kind === "silent") return;
     this.#webSocket.pause();
     monitor.warn(`a page was cut off: ${kind}`, { caller: this.caller, reason });
@@ -198,7 +198,7 @@ export class Connection {
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
     if (request.kind !== "beat" || !this.#line.onAnswer(request.token)) return false;
-    if (this.#sender !== undefined) this.#goOn();
+    if (this.#sender !== undefined) this.#resumeSending();
     return true;
   }
 
@@ -208,17 +208,17 @@ export class Connection {
     else if (!this.#line.awaitsAnswer) this.#line.beat();
   }
 
-  /** The line has room again. */
-  #goOn(): void {
+  /** Sends the waiting replies and wakes the outlets, when the line has room again. */
+  #resumeSending(): void {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // The first to wake may take all the room, so they take turns.
+    // The first outlet to wake may take all the room, so the outlets take turns.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
 
-  /** Returns false if the browser was cut off. */
+  /** Counts a message for the rate limit. Returns false if the page was cut off. */
   #spend(bytes: number): boolean {
     const { env, settings } = this.#context;
     const isAllowed = this.#allowance.waitMs(env.now()) === 0;
@@ -244,7 +244,7 @@ export class Connection {
     this.#lastCalls.set(object, call);
   }
 
-  /** Returns false if it has dropped a large answer, because too much waits for the page already. */
+  /** Sends the reply to a call. Returns false if a large answer was dropped, because too much waits for the page. */
   #answer(reply: Reply | undefined, mayDrop: boolean): boolean {
     if (reply === undefined || this.signal.aborted) return true;
     const onSent = (): void => {
@@ -261,13 +261,13 @@ export class Connection {
 
   /**
    * Fetches a dropped answer again when there is room for it. The size of an answer is not known before the call, and
-   * to keep them all would take more memory than `unreadBytes`. Under its id a command does not run again.
+   * keeping all answers would take more memory than `unreadBytes`. A command keeps its id, and so does not run again.
    */
   #repeat(request: CallRequest, endMs: number): Promise<unknown> {
     this.#lastRepeat = this.#lastRepeat.then(async () => {
       await this.#sender?.untilAnswersWithin(this.#context.settings.limits.unreadBytes);
       const reply = await this.#call(request, endMs);
-      // The first attempt has run, whatever this one says.
+      // The first attempt has run, so a failure of the repeat must not say "rejected".
       this.#answer(reply?.kind === "failure" ? { ...reply, outcome: "unknown", timeMs: undefined } : reply, false);
     });
     return this.#lastRepeat;
@@ -341,7 +341,7 @@ export class Connection {
 }
 
 /** Errors that a browser causes by itself, and that need no operator. */
-const OF_BROWSERS: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
+const CAUSED_BY_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
 
 /**
  * Counts the error, logs it unless the browser is at fault, and returns the reply. A browser gets the text of only a
@@ -356,12 +356,14 @@ function failureOf(
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
   const { code, outcome } = error;
   const { id, kind, type, key, name } = request;
-  const isTold = error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
+  const isPublic =
+    error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
   const timeMs = kind === "call" ? timeOfRefusal(error, request) : undefined;
   monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
-  if (!isTold && timeMs === undefined && !OF_BROWSERS.includes(code)) {
+  if (!isPublic && timeMs === undefined && !CAUSED_BY_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
   }
-  const isPassing = !isTold && (error.retryable || canRetryOnAnotherHost(error)) && code !== "DL_ERR_PERMISSION_DENIED";
-  return { kind: "failure", id, code, detail: isTold ? detailOf(error) : undefined, outcome, timeMs, isPassing };
+  const isPassing =
+    !isPublic && (error.retryable || canRetryOnAnotherHost(error)) && code !== "DL_ERR_PERMISSION_DENIED";
+  return { kind: "failure", id, code, detail: isPublic ? detailOf(error) : undefined, outcome, timeMs, isPassing };
 }

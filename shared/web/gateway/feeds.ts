@@ -1,13 +1,16 @@
 /**
- * Serves `follow` to browsers. A reader first reads by itself, in its own name, which passes `authorize`. When it has
- * reached the end, it joins the collection's feed, which reads each new row once for all its readers. One that cannot
- * keep up leaves the feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
+ * Serves `follow` to browsers. In this file a page is a page of rows, and a reader is one `follow` of one browser.
  *
- * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its
- * position is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
+ * A reader first reads by itself, in its user's name, which passes `authorize`. When the reader has reached the end, it
+ * joins the collection's feed, which reads each new row once for all its readers. A reader that cannot keep up leaves the
+ * feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
  *
- * If `authorize` uses the state, pages have a stamp. The feed then names its readers in each request, and a reader gets
- * a page only if the host has allowed it on the state of that page. Only its own read tells a reader that it is refused.
+ * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. A reader's
+ * position is never before the feed's, so it misses no row. Only a reader's own read decides that its object was replaced.
+ *
+ * If `authorize` uses the state, each page has a `stamp`: a random id of the state on which the host asked `authorize`.
+ * The feed then names its readers in each request, and a reader gets a page only if the host has allowed the reader on
+ * that state. Only a reader's own read tells it that it is refused.
  */
 
 import { pause } from "../../env/env.js";
@@ -30,18 +33,18 @@ import { frameOf } from "./frames.js";
 import type { Outlet } from "./outlet.js";
 import type { Context } from "./route.js";
 
-/** Pause of a reader that has seen another life of the object than the feed, until one of them has caught up. */
-const DISAGREE_MS = 250;
+/** Pause of a reader if the object was removed or created between its read and the feed's, so that both can catch up. */
+const CATCH_UP_MS = 250;
 
 /** A feed whose rows took longer than this to reach all sockets pauses for as long. */
-const NOTABLE_MS = 5;
+const SLOW_BROADCAST_MS = 5;
 const PAUSE_MAX_MS = 250;
 
 export interface Reader {
   readonly caller: string;
   readonly position: Position;
   readonly outlet: Outlet;
-  /** Of the state on which the caller was last allowed. */
+  /** Id of the state on which `authorize` last allowed the caller. */
   stamp?: string | undefined;
 }
 
@@ -69,7 +72,7 @@ export class Feeds {
         return;
       }
       reader.stamp = page.stamp;
-      // The page must know all of its position, to go on from there after a lost connection. The first reply leaves even
+      // The browser must know all of its position, to go on from there after a lost connection. The first reply leaves even
       // without rows: it says where `last` begins, and tells a hook that was refused before that it is allowed now.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
@@ -82,7 +85,7 @@ export class Feeds {
       this.#feeds.set(name, feed);
       const missesRemoval = position.untilRemoved === true && feed.exists !== page.exists;
       if (missesRemoval || (feed.born !== 0 && feed.born !== page.born))
-        await pause(env.timers, DISAGREE_MS, outlet.signal);
+        await pause(env.timers, CATCH_UP_MS, outlet.signal);
       else if (position.after >= feed.after) await feed.join(reader);
     }
   }
@@ -111,14 +114,14 @@ function namesOf(readers: readonly Reader[]): Readers {
   return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
 }
 
-/** One upstream for the end of one collection. It begins with its first reader, and ends with its last. */
+/** One watch on the hosts for the end of one collection. The feed begins with its first reader, and ends with its last. */
 class Feed implements Position {
   born: number;
   after: number;
   exists: boolean;
   readonly #context: Context;
   readonly #followed: Followed;
-  /** Each with the function that takes it out of the feed. */
+  /** Maps each reader to the function that takes the reader out of the feed. */
   readonly #readers = new Map<Reader, (error?: OpError) => void>();
   readonly #ending = new AbortController();
 
@@ -158,7 +161,7 @@ class Feed implements Position {
     try {
       await this.#read();
     } catch (error) {
-      // The error may concern only the caller whose name was used. Each reader finds its own when it asks again.
+      // The error may concern only the caller whose name was used. Each reader gets its own error when it asks again.
       failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
     }
     stats.upstreams -= 1;
@@ -174,7 +177,7 @@ class Feed implements Position {
       } catch (error) {
         if (!isRefused(error)) throw error;
         this.#release([...this.#readers.keys()].filter((reader) => reader.caller === caller));
-        // Others may have lost their right with this one, and a watch in each name would take a round trip for each.
+        // Other readers may have lost their right too. One read finds them all; a watch would take a round trip for each.
         if (!(await this.#readNext())) return;
       }
     }
@@ -184,7 +187,7 @@ class Feed implements Position {
     const query = tailQueryOf({ ...this.#followed, namesReaders: true });
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
       const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
-      if (!this.#sees(tail)) return;
+      if (!this.#adopt(tail)) return;
       // A reader who has lost its right learns that without a new row.
       let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
       for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
@@ -201,12 +204,12 @@ class Feed implements Position {
     for (let at = 0; at < readers.length; at += size) groups.push(readers.slice(at, at + size));
     const read = await Promise.all(groups.map((group) => this.#pageFor(group, isNamed)));
     const deliveries = read.filter((delivery) => delivery !== undefined);
-    if (!deliveries.every(({ page }) => this.#sees(page))) return false;
+    if (!deliveries.every(({ page }) => this.#adopt(page))) return false;
     await this.#broadcast(deliveries);
     return this.#readers.size > 0;
   }
 
-  /** Releases the readers that the host refuses. Undefined if it has given no page. */
+  /** Releases the readers that the host refuses. Resolves to undefined if the host refuses the whole read. */
   async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
     const caller = group[0]?.caller ?? "";
     const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
@@ -232,10 +235,11 @@ class Feed implements Position {
   }
 
   /**
-   * False if the collection was removed or replaced. Releases readers whose position is in an earlier one, and
-   * those that wait for the removal of an object without rows, when it comes or goes.
+   * Returns false if the collection was removed or replaced. While the feed has seen no row, it adopts the collection of
+   * the tail. It then releases the readers whose position is in an earlier collection, and the readers with `untilRemoved`
+   * whose object was created or removed.
    */
-  #sees({ exists, born }: Tail): boolean {
+  #adopt({ exists, born }: Tail): boolean {
     if (this.born !== 0) return born === this.born;
     this.born = born;
     this.exists = exists;
@@ -261,14 +265,14 @@ class Feed implements Position {
     // The frames are written before this.
     await new Promise<void>((resolve) => void timers.soon(resolve));
     const tookMs = now() - beganMs;
-    if (tookMs > NOTABLE_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
+    if (tookMs > SLOW_BROADCAST_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
   }
 
   #deliver({ page, readers }: Delivery, from: number): void {
     const all = encodeValue(page.rows, "rows");
-    /** By the id that a browser has given its `follow`. Pages that run the same code choose the same. */
+    /** Encoded replies, by the id of the `follow`. Browsers that run the same code choose the same id, and share a frame. */
     const frames = new Map<number, Uint8Array>();
-    // Without a stamp, the read of its own that each reader has made holds for every state.
+    // Without a stamp `authorize` ignores the state, so readers that joined during this read are allowed too.
     for (const reader of page.stamp === undefined ? this.#readers.keys() : readers) {
       const release = this.#readers.get(reader);
       if (release === undefined || reader.stamp !== page.stamp) continue;

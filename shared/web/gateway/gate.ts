@@ -1,18 +1,18 @@
 /**
- * Admits the connections of browsers, and keeps asking who they are.
+ * Admits the connections of pages: checks their origin and their login, and repeats the check of the login.
  *
- * Invariants: no message is read before `authenticate` has named the caller. A connection has one name; it is closed
+ * Invariants: no message is read before `authenticate` has named the caller. A connection has one name, and is closed
  * when `authenticate` returns another name or none, or fails.
  */
-import type { IncomingMessage } from "node:http";
+import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Duplex } from "node:stream";
 import { type WebSocket, WebSocketServer } from "ws";
+import { parseOrigin } from "../../codec/origins.js";
 import { errorText } from "../../errors.js";
 import { isRefusal } from "../../objects/refusal.js";
 import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
 import { CLOSE, Connection, closeSocket } from "./connection.js";
 import { Feeds } from "./feeds.js";
-import { isAllowedOrigin, refuseUpgrade } from "./handshake.js";
 import type { Context } from "./route.js";
 import { Watches } from "./watches.js";
 
@@ -20,14 +20,14 @@ const AUTHENTICATE_MS = 10_000;
 const NAME_CHARS_MAX = 256;
 const SHOWN_CHARS_MAX = 200;
 
-/** A name, or why there is none. */
+/** The name of the user, or the counter of `PageStats.refused` that says why there is no name. */
 type Verdict = { readonly caller: string } | "login" | "authenticate";
 
 export class Gate {
   readonly #context: Context;
   readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
   readonly #sockets: WebSocketServer;
-  /** The browsers of each caller, with the requests that opened them. */
+  /** The connections of each caller, with the requests that opened them. */
   readonly #connections = new Map<string, Map<Connection, IncomingMessage>>();
   /** Connections that wait for `authenticate`. */
   readonly #waiting = new Set<Duplex>();
@@ -100,7 +100,7 @@ export class Gate {
     return false;
   }
 
-  /** Closes the connection, unless it returns a name. */
+  /** Returns the name of an admitted user. Otherwise closes the connection, and returns undefined. */
   #callerOf(verdict: Verdict, webSocket: WebSocket): string | undefined {
     const { settings, monitor, env } = this.#context;
     const { connectionsPerCaller } = settings.limits;
@@ -130,7 +130,7 @@ export class Gate {
     });
   }
 
-  /** The browser connects again, and learns then whether it is refused: its cookie may have been renewed meanwhile. */
+  /** Does not refuse the page, whose cookie may have been renewed meanwhile. The page connects again, and is checked then. */
   async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
     if (typeof verdict === "object" && verdict.caller === connection.caller) connection.authorizeAgain();
@@ -161,4 +161,29 @@ export class Gate {
       cancel();
     }
   }
+}
+
+/**
+ * Browsers send the user's cookies with the WebSocket of every page, whatever its origin, so only this check keeps a
+ * foreign page out. The check may trust the headers of a proxy, because a page cannot set headers. A request without
+ * `Origin` does not come from a browser.
+ */
+function isAllowedOrigin({ headers, socket }: IncomingMessage, others: readonly string[]): boolean {
+  if (headers.origin === undefined) return true;
+  const origin = parseOrigin(headers.origin);
+  if (origin === undefined) return false;
+  if (others.includes(origin)) return true;
+  const first = (name: string): string | undefined => headers[name]?.toString().split(",")[0]?.trim().toLowerCase();
+  const isSecure = "encrypted" in socket || /^(https|wss)$/.test(first("x-forwarded-proto") ?? "");
+  // A proxy may have ended TLS without saying so.
+  const schemes = isSecure ? ["https"] : ["https", "http"];
+  const hosts = [first("host"), first("x-forwarded-host")].filter((host) => host !== undefined);
+  return schemes.some((scheme) => hosts.some((host) => parseOrigin(`${scheme}://${host}`) === origin));
+}
+
+/** Answers with a status of HTTP, and closes the connection. */
+function refuseUpgrade(socket: Duplex, status: number, reason = ""): void {
+  const headers = `Connection: close\r\nContent-Type: text/plain\r\nContent-Length: ${Buffer.byteLength(reason)}`;
+  socket.on("error", () => socket.destroy());
+  socket.end(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${headers}\r\n\r\n${reason}`, () => socket.destroy());
 }

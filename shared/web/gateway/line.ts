@@ -5,7 +5,7 @@
  */
 import type { Context } from "./route.js";
 
-/** A page is silent when another heartbeat is due, and this many have passed without a sign of it. */
+/** A page is silent when another heartbeat is due, and this many heartbeats have passed without an answer. */
 const HEARTBEATS_MAX = 2;
 /** A page that sends this much between two heartbeats is not silent: its answers wait behind a large call. */
 const UPLOAD_BYTES = 4 * 1024;
@@ -16,7 +16,7 @@ const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /** The window grows by what the line has delivered in about this time. An answer waits as long behind other bytes. */
 const WINDOW_MS = 1_000;
-/** Far more than a full window has. It bounds the memory for a page that sends, and never reads. */
+/** Far more unanswered beats than a full window has. The limit bounds the memory for a page that sends, and never reads. */
 const MARKS_MAX = 1_024;
 
 export class Line {
@@ -27,11 +27,11 @@ export class Line {
   #sent = 0;
   #marked = 0;
   #delivered = 0;
-  /** Delivered bytes, which fade with `WINDOW_MS`, as of `#recentMs`. */
+  /** Recently delivered bytes at the time `#recentMs`. The sum decays exponentially, with `WINDOW_MS` as time constant. */
   #recent = 0;
   #recentMs = 0;
   #heartbeats = 0;
-  /** Since the last heartbeat. */
+  /** Bytes received since the last heartbeat. */
   #received = 0;
 
   constructor(env: Pick<Context["env"], "now" | "random">, sendBeat: (token: number) => void) {

@@ -11,7 +11,7 @@ export interface Wire {
 
 export class Outlet {
   readonly id: number;
-  /** Set while the outlet gets answers or rows from an upstream. It makes it pass `authorize` before it gets more. */
+  /** Set while the outlet is fed by an upstream. After a call, the outlet gets nothing until it has passed `authorize`. */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: Wire;
   readonly #ending = new AbortController();
@@ -38,7 +38,7 @@ export class Outlet {
     return this.isOpen && (this.#untaken >= WINDOW_BYTES || this.#wire.isCongested);
   }
 
-  /** `frame` is that of the reply, if it exists already. */
+  /** `frame` is the encoded reply, if the caller has encoded it already. */
   send(reply: Answer | Rows, frame?: Uint8Array): void {
     if (!this.isOpen) return;
     this.#untaken += reply.value.length;

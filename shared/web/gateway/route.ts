@@ -1,4 +1,4 @@
-/** What the connections of browsers need of the client of the objects, and of each other. */
+/** The interfaces by which the gateway reaches the hosts, and the context that its connections share. */
 import type { Env } from "../../env/env.js";
 import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";

@@ -15,9 +15,9 @@ interface Lane {
   /** Names the lane in its parts. */
   readonly id: number;
   readonly waiting: { readonly frame: Uint8Array; readonly onSent: (() => void) | undefined }[];
-  /** Of all waiting frames. */
+  /** Size of all waiting frames. */
   bytes: number;
-  /** How much of the first reply has left in parts. */
+  /** Bytes of the first reply that were already sent in parts. */
   at: number;
 }
 

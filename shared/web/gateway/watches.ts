@@ -1,10 +1,10 @@
 /**
- * Serves the watches of browsers. Equal watches of one caller share an upstream; those of different callers never do,
- * because a query sees `caller`. A browser that is slow skips answers.
+ * Serves the watches of browsers. Equal watches of one caller share an upstream, which is a watch on the hosts. Different
+ * callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
- * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize`
- * again only if it uses the state, and it may rest on something else.
+ * replaces the upstream for all its readers. So does each check of a login, because hosts ask `authorize` again only if
+ * it uses the state, and a right may depend on something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";
@@ -16,9 +16,9 @@ import type { Context } from "./route.js";
 
 interface Shared {
   readonly readers: Set<Outlet>;
-  /** Undefined until the next reader that runs begins one. */
+  /** Undefined after `dropUpstream`, until a reader wakes and begins a new upstream. */
   upstream: AbortController | undefined;
-  /** Of the present upstream. */
+  /** The last answer or the error of the present upstream. */
   newest: ObjectAnswer | { readonly error: unknown } | undefined;
 }
 
