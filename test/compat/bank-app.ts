@@ -94,24 +94,6 @@ export function defineBank(objects: Objects) {
   return { Box: defineBox(objects), Till, Wallet };
 }
 
-/** The next version of the till, with a collection and an index. Releases without these cannot load it. */
-export function defineTill2({ defineObject, collection }: Objects) {
-  return defineObject("till", {
-    version: 2,
-    initial: () => ({ total: 0, credits: 0, isClosed: false }),
-    collections: { receipts: collection<number>({ follow: true }) },
-    indexes: { total: (state) => state.total },
-    commands: {
-      credit({ state, collections }, amount: number) {
-        state.total += amount;
-        state.credits += 1;
-        collections.receipts.append(amount);
-      },
-    },
-    queries: { takings: ({ state }) => ({ total: state.total, credits: state.credits }) },
-  });
-}
-
 /** An object that uses everything which needs feature level 3. Releases without effects cannot load it. */
 export function defineClerk({ defineObject }: Objects) {
   return defineObject("clerk", {
@@ -130,13 +112,11 @@ export function defineClerk({ defineObject }: Objects) {
 export type Bank = ReturnType<typeof defineBank>;
 
 /** Writes the module for `--app-module`, with the `drumline/objects` at this URL. Returns its path. */
-export function writeBankModule(directory: string, objectsUrl: string, hasTill2 = false): string {
+export function writeBankModule(directory: string, objectsUrl: string): string {
   const lines = [
     `import * as objects from ${JSON.stringify(objectsUrl)};`,
-    `import { defineBank, defineClerk, defineTill2 } from ${JSON.stringify(import.meta.url)};`,
-    "const bank = defineBank(objects);",
-    "export const { Box, Wallet } = bank;",
-    `export const Till = ${hasTill2 ? "defineTill2(objects)" : "bank.Till"};`,
+    `import { defineBank, defineClerk } from ${JSON.stringify(import.meta.url)};`,
+    "export const { Box, Till, Wallet } = defineBank(objects);",
     // Collections came with the same release as effects.
     'export const Clerk = "collection" in objects ? defineClerk(objects) : undefined;',
   ];

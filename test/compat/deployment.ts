@@ -46,8 +46,6 @@ export interface HostSetup {
 
 export class MixedDeployment {
   readonly control: MasterClient;
-  /** Hosts that start from now on have the next version of the till. */
-  hasTill2 = false;
   readonly #dir: string;
   readonly #ports: ReadonlyMap<Name, number>;
   readonly #limit: Limit;
@@ -218,7 +216,7 @@ export class MixedDeployment {
     const { withBank = false, withOffice = false, modules = [], nodeFlags = [] } = this.#setup;
     const objectsUrl = (): string => exportUrl(join(program, "../../../.."), "drumline/objects");
     const directory = join(this.#dir, `${name}-app`);
-    if (withBank) args.push("--app-module", writeBankModule(directory, objectsUrl(), this.hasTill2));
+    if (withBank) args.push("--app-module", writeBankModule(directory, objectsUrl()));
     if (withOffice) args.push("--app-module", writeOfficeModule(directory, objectsUrl()));
     return this.#spawn(name, [...nodeFlags, ...args, ...modules.flatMap((path) => ["--app-module", path])]);
   }

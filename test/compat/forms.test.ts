@@ -90,29 +90,47 @@ const OF_02 = {
   restored: OF_01.restored.filter((form) => !form.endsWith("changeSpec")),
 };
 
+const OF_03 = {
+  ...OF_02,
+  download: OF_02.backup,
+  host: [
+    ...OF_02.host.filter((form) => form !== "host.json 1"),
+    "host.json 2",
+    "table of objects 1",
+    ...ENTRIES_OF_03,
+  ].sort(),
+  office: OF_02.objects,
+};
+
+/**
+ * Messages now have a version, so they are letters, and few rows are imported without a stage. A split begins its shards
+ * with snapshots, so the entries that fill indexes, freeze and retire are only there.
+ */
+const OF_04 = {
+  ...OF_03,
+  diary: OF_02.objects,
+  host: [
+    ...OF_03.host.filter((form) => !/, (messages|stage)$/.test(form)),
+    ...["alarms", "thaw", "versions"].map((kind) => `entry of objects 1, ${kind}`),
+  ].sort(),
+};
+
 /** Expected forms by release and kind of directory, with their names in docs/internals/formats.md. */
 const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   "7bd38e7": OF_01,
   d0943532: OF_02,
-  ef507d80: {
-    ...OF_02,
-    download: OF_02.backup,
-    host: [
-      ...OF_02.host.filter((form) => form !== "host.json 1"),
-      "host.json 2",
-      "table of objects 1",
-      ...ENTRIES_OF_03,
-    ].sort(),
-    office: OF_02.objects,
-  },
+  ef507d80: OF_03,
+  fceb3eff: OF_04,
 };
 
 for (const release of releases()) {
   test(`${release}: the recording has every stored form`, async () => {
     const top = await tempDir();
     unpack(release, top);
-    const { objects, offices } = readRecording(release);
-    const objectShards = [objects, ...(offices?.keyspaces ?? [])].flatMap((keyspace) => keyspace?.shardIds ?? []);
+    const { objects, offices, diaries = [] } = readRecording(release);
+    const objectShards = [objects, ...(offices?.keyspaces ?? []), ...diaries].flatMap(
+      (keyspace) => keyspace?.shardIds ?? [],
+    );
     const found: Record<string, string[]> = {};
     for (const name of readdirSync(top)) {
       const kind = name.replace(/-\d+$/, "");

@@ -14,6 +14,9 @@ import { exportUrl } from "./build.js";
 
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
+/** The release before: the only one whose servers work together with those of the present build. */
+export const PREVIOUS = "fceb3eff";
+
 export interface OldBuild {
   /** The folder of its package. */
   readonly home: string;

@@ -27,6 +27,14 @@ export function packDirectory(top: string, { name, folder }: { readonly name: st
   writeFileSync(join(folder, `${name}${ENDING}`), gzipSync(bytes, { level: 9 }));
 }
 
+/** The file `reserve` of a data directory only holds space. Its random bytes would make each archive 4 MB larger. */
+export function blankReserves(top: string): void {
+  for (const name of readdirSync(top)) {
+    const path = join(top, name, "reserve");
+    if (existsSync(path)) writeFileSync(path, Buffer.alloc(statSync(path).size));
+  }
+}
+
 export function writeRecording(recording: Recording): void {
   writeFileSync(join(recordingFolder(recording.release), DESCRIPTION), gzipSync(JSON.stringify(recording)));
 }

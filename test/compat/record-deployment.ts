@@ -19,10 +19,12 @@ import type { HostClient } from "../../shared/client/index.js";
 import { eventually } from "../kit/wait.js";
 import { type Objects, writeBankModule } from "./bank-app.js";
 import { Build, exportUrl, hasObjects } from "./build.js";
+import { canRunDiary, writeDiaryModule } from "./diary-app.js";
 import { app as notesApp } from "./notes-app.js";
 import { canRunOffice, writeOfficeModule } from "./office-app.js";
-import { digestsOf, packDirectory, recordingFolder, writeRecording } from "./pack.js";
+import { blankReserves, digestsOf, packDirectory, recordingFolder, writeRecording } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NATS, OBJECTS_PORT, PORT, RESTORED, raftOf, takePlaces } from "./places.js";
+import { DiaryRecorder } from "./record-diary.js";
 import { ObjectsRecorder } from "./record-objects.js";
 import { OfficeRecorder } from "./record-office.js";
 import type {
@@ -61,11 +63,26 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     const objectsUrl = hasObjects(home) ? exportUrl(home, "drumline/objects") : undefined;
     const objects: Objects | undefined = objectsUrl === undefined ? undefined : await import(objectsUrl);
     const hasOffice = objects !== undefined && canRunOffice(objects);
-    const writers = hasOffice ? [writeBankModule, writeOfficeModule] : [writeBankModule];
-    await startHosts(build, objectsUrl === undefined ? [] : writers.map((writeModule) => writeModule(top, objectsUrl)));
+    const hasDiary = objects !== undefined && canRunDiary(objects);
+    const writers = [
+      writeBankModule,
+      ...(hasOffice ? [writeOfficeModule] : []),
+      ...(hasDiary ? [writeDiaryModule] : []),
+    ];
+    const modules = objectsUrl === undefined ? [] : writers.map((writeModule) => writeModule(top, objectsUrl));
+    await startHosts(build, modules);
     const clients = HOSTS.map((machine) => new build.client.HostClient(apiOf(machine)));
     const made = { build, top, clients };
     const shards = await createShards(build);
+    const diary = hasDiary ? new DiaryRecorder({ ...made, objects }) : undefined;
+    if (diary !== undefined && objectsUrl !== undefined) {
+      await diary.begin();
+      await build.stopAll("host");
+      writeDiaryModule(top, objectsUrl, 2);
+      await startHosts(build, modules);
+      await allHealthy(build);
+      await diary.grow();
+    }
     const { written, proposals } = await write(clients, shards);
     const recorder = objects && (await ObjectsRecorder.create({ ...made, objects }));
     const office = hasOffice ? new OfficeRecorder({ ...made, objects }) : undefined;
@@ -74,6 +91,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     await giveOrders(build);
     await build.order("scheduler", "pause", "--reason", "recorded");
     const offices = await office?.finish();
+    const diaries = await diary?.finish();
     // Late, because the answers that it leaves expire after five minutes.
     await recorder?.write();
     const exports = await exportAll(made, deploymentId);
@@ -84,6 +102,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     for (const client of clients) client.close();
     await build.stopAll();
     const restored = await restoreMaster(made, exports[0]?.directory ?? "");
+    blankReserves(top);
     const files = digestsOf(top);
     const recording: Recording = {
       release,
@@ -96,6 +115,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
       exports,
       objects: recordedObjects,
       offices,
+      diaries,
       files,
     };
     save(top, recording);

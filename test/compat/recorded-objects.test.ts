@@ -18,6 +18,7 @@ import {
 } from "../../nodehost/objects.js";
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { all } from "../kit/data-model.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
@@ -26,7 +27,7 @@ import { oldBuild } from "./old-build.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
-import { DIRECTORIES, importAll, open, type Reopened, withoutStamps } from "./reopened.js";
+import { asExportedBy, DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
 
 const TWO_HOURS_MS = 2 * 3_600_000;
 const PATIENT = { timeoutMs: HANG_MS };
@@ -39,10 +40,8 @@ function byName(records: Iterable<ObjectRecord>): Map<string, ObjectRecord> {
   return new Map([...records].map((record) => [`${record.type} ${record.key}`, record]));
 }
 
-async function exportOf(drumline: ObjectClient): Promise<Map<string, ObjectRecord>> {
-  const records: ObjectRecord[] = [];
-  for await (const record of drumline.export()) records.push(withoutStamps(record));
-  return byName(records);
+async function exportOf(drumline: ObjectClient, release: string): Promise<Map<string, ObjectRecord>> {
+  return byName((await all(drumline.export())).map(asExportedBy(release)));
 }
 
 /** Changes the expected states as these payments do. */
@@ -84,7 +83,7 @@ async function checkStoredResponses(host: NodeHost, { requests }: RecordedObject
 async function awaitOpenWork(drumline: ObjectClient, expected: { messages: number; alarms: number }): Promise<void> {
   await eventually("messages and alarms have run", async () => {
     const shards = await drumline.status();
-    const sum = (name: keyof typeof expected): number => shards.reduce((all, shard) => all + shard[name], 0);
+    const sum = (name: keyof typeof expected): number => shards.reduce((total, shard) => total + shard[name], 0);
     assert.deepEqual({ messages: sum("messages"), alarms: sum("alarms") }, expected);
     return true;
   });
@@ -111,7 +110,7 @@ for (const release of releases()) {
     const checkAll = async (): Promise<void> => {
       await checkStoredAnswers(hosts, recorded);
       await checkStoredResponses(hosts[1] ?? assert.fail(), recorded);
-      assert.deepEqual(await exportOf(drumline), expected);
+      assert.deepEqual(await exportOf(drumline, release), expected);
     };
     await awaitOpenWork(drumline, { messages: failing.length, alarms: reminded.length });
     await checkAll();
@@ -132,7 +131,7 @@ for (const release of releases()) {
     await order("keyspace", "create", "copy", "--app", "bank", "--shards", "3");
     await order("object", "import", "copy", join(top, recorded.exported), "--timeout", "10m");
     const copy = await reopened.keep(connect(HOSTS.map(apiOf), { keyspace: "copy", ...PATIENT }));
-    assert.deepEqual(await exportOf(copy), byName(recordsOf(recorded)));
+    assert.deepEqual(await exportOf(copy, release), byName(recordsOf(recorded)));
 
     const closed = failing[0]?.till ?? "";
     await drumline.object<Bank["Till"]>("till", closed).setClosed(false);
@@ -142,10 +141,10 @@ for (const release of releases()) {
     await awaitOpenWork(later, { messages: 0, alarms: 0 });
     Object(expected.get(`till ${closed}`)?.state).isClosed = false;
     book(expected, failing);
-    for (const { wakeAt: _, ...record } of reminded) {
+    for (const { wakeAt: _, wakeVersion: _version, wakeSeed: _seed, ...record } of reminded) {
       expected.set(`wallet ${record.key}`, { ...record, state: { balance: FUNDS, rings: 1 } });
     }
-    assert.deepEqual(await exportOf(later), expected);
+    assert.deepEqual(await exportOf(later, release), expected);
 
     await reopened.close();
     const { NodeHost: OldHost } = await (await oldBuild(release)).library();

@@ -14,7 +14,7 @@ import { OFFICE, type Office } from "./office-app.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
-import { DIRECTORIES, open, withoutStamps } from "./reopened.js";
+import { asExportedBy, DIRECTORIES, open } from "./reopened.js";
 
 type Desk = Office["Desk"];
 
@@ -26,13 +26,17 @@ function byName(records: readonly ObjectRecord[]): Map<string, ObjectRecord> {
   return new Map(records.map((record) => [`${record.type} ${record.key}`, record]));
 }
 
-async function checkRecords(drumline: ObjectClient, { records }: { readonly records: string }): Promise<void> {
+async function checkRecords(
+  drumline: ObjectClient,
+  { records }: { readonly records: string },
+  release: string,
+): Promise<void> {
   const recorded = decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
-  assert.deepEqual(byName((await all(drumline.export())).map(withoutStamps)), byName(recorded));
+  assert.deepEqual(byName((await all(drumline.export())).map(asExportedBy(release))), byName(recorded));
 }
 
-async function checkData(drumline: ObjectClient, recorded: RecordedOffice): Promise<void> {
-  await checkRecords(drumline, recorded);
+async function checkData(drumline: ObjectClient, recorded: RecordedOffice, release: string): Promise<void> {
+  await checkRecords(drumline, recorded, release);
   const hits = await eventually("the index is ready", () => all(drumline.find<Desk, "byParity">("desk", "byParity")));
   assert.deepEqual(hits, recorded.hits);
   const notes = drumline.follow<Desk, "notes">("desk", "imported-1", "notes");
@@ -72,11 +76,11 @@ for (const release of releases()) {
     await reopened.all(top);
     for (const recorded of offices.keyspaces) {
       const drumline = await client(recorded.keyspace);
-      await checkData(drumline, recorded);
+      await checkData(drumline, recorded, release);
       for (const key of offices.desks)
         assert.deepEqual((await drumline.object<Desk>("desk", key).events()).sort(), BEFORE);
     }
-    await checkRecords(await client(offices.copy.keyspace), offices.copy);
+    await checkRecords(await client(offices.copy.keyspace), offices.copy, release);
 
     // The recording ends with a paused scheduler.
     await order("scheduler", "resume");
@@ -86,11 +90,11 @@ for (const release of releases()) {
       order("restore", "--from", from, "--keyspace", keyspace, "--voters", "1", ...more);
     await order("keyspace", "create", "imported", "--app", OFFICE, "--shards", "1", "--voters", "1");
     await order("object", "import", "imported", join(top, onDisk.exported), "--timeout", "10m");
-    await checkData(await client("imported"), onDisk);
+    await checkData(await client("imported"), onDisk, release);
     await restore(backup, inMemory.keyspace, "--as", "restored", "--storage", "disk");
-    await checkData(await client("restored"), inMemory);
+    await checkData(await client("restored"), inMemory, release);
     await restore(join(top, offices.download), offices.copy.of, "--as", "downloaded");
-    await checkRecords(await client("downloaded"), offices.copy);
+    await checkRecords(await client("downloaded"), offices.copy, release);
 
     await order("keyspace", "resume", "restored", "--yes");
     const running = [...offices.keyspaces.map(({ keyspace }) => keyspace), "restored"];
@@ -103,6 +107,6 @@ for (const release of releases()) {
     await reopened.all(top);
     for (const keyspace of running) await checkWorkEnds(await client(keyspace), offices);
     // A copy that is not resumed runs nothing by itself.
-    await checkRecords(await client(offices.copy.keyspace), offices.copy);
+    await checkRecords(await client(offices.copy.keyspace), offices.copy, release);
   });
 }

@@ -19,6 +19,7 @@ import { eventually, insist } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { BANK } from "./bank-app.js";
 import { Build } from "./build.js";
+import { DIARY } from "./diary-app.js";
 import { blocksOf } from "./forms.js";
 import { OFFICE } from "./office-app.js";
 import { readRecording, releases, unpack } from "./pack.js";
@@ -80,8 +81,9 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
       return asked.applied >= applied ? asked : undefined;
     });
     assert.deepEqual([info.replicaId, info.app, info.role, info.fault], [replicaId, app, role, ""], what);
-    // Object shards go on by themselves; recorded-objects.test.ts and recorded-office.test.ts check them.
-    if (app !== BANK && !app.startsWith(OFFICE)) assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
+    // Object shards go on by themselves; the other recorded-*.test.ts check them.
+    if (![BANK, OFFICE, DIARY].some((name) => app.startsWith(name)))
+      assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
     const { membership } = info;
     assert.ok(membership !== undefined, what);
     const { configChangeIndex, lineage, voters, nonVotings, witnesses, removed } = membership;

@@ -121,6 +121,12 @@ export interface RecordedOffices {
   readonly closedRegistry: string;
 }
 
+/** A keyspace of diary-app.ts that has grown from one shard to three. record-diary.ts says what it holds. */
+export interface RecordedDiary extends Omit<RecordedOffice, "hits"> {
+  /** The id of the effect that is open, by the key of its object. */
+  readonly effectIds: Readonly<Record<string, readonly string[]>>;
+}
+
 type Rows = readonly Readonly<Record<string, unknown>>[];
 
 /** Answers of `drumline … --json`. */
@@ -147,6 +153,8 @@ export interface Recording {
   readonly objects?: RecordedObjects | undefined;
   /** Absent before 0.3. */
   readonly offices?: RecordedOffices | undefined;
+  /** Absent before 0.4. */
+  readonly diaries?: readonly RecordedDiary[] | undefined;
   /** SHA-256 of every file. */
   readonly files: Readonly<Record<string, string>>;
 }

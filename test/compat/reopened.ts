@@ -16,6 +16,7 @@ import type { Env } from "../../shared/env/env.js";
 import { createSteadyEnv, steadyNow } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";
 import { BANK, defineBank, defineClerk } from "./bank-app.js";
+import { DIARY, defineDiary } from "./diary-app.js";
 import { app as notesApp } from "./notes-app.js";
 import { defineOffice, type Line, OFFICE } from "./office-app.js";
 import { readRecording, unpack } from "./pack.js";
@@ -42,7 +43,7 @@ export class Reopened {
   #buses = 0;
 
   /** With objects the wall clock continues at the end of the recording, because their answers and alarms have times. */
-  constructor({ deploymentId, objects: recorded, offices }: Recording) {
+  constructor({ deploymentId, objects: recorded, offices, diaries }: Recording) {
     this.#deploymentId = deploymentId;
     this.#env = createSteadyEnv();
     if (recorded === undefined) return;
@@ -52,6 +53,7 @@ export class Reopened {
     this.#apps.push(objects.objectApp(BANK, [...Object.values(defineBank(objects)), ...clerks]));
     if (offices !== undefined)
       this.#apps.push(objects.objectApp(OFFICE, Object.values(defineOffice(objects, this.line))));
+    if (diaries !== undefined) this.#apps.push(objects.objectApp(DIARY, [defineDiary(objects, 2, this.line)]));
   }
 
   /** Sets the wall clock forward, in a recording with objects. */
@@ -170,11 +172,16 @@ export async function importAll(
   }
 }
 
+/** Gives a record of today's export the form that the release exported. */
+export function asExportedBy(release: string): (record: objects.ObjectRecord) => objects.ObjectRecord {
+  return readRecording(release).diaries === undefined ? withoutVersions : (record) => record;
+}
+
 /**
  * A record without the versions and seeds of its work, which no release before 0.4 has exported. Where today's export
  * has them, they must be those that a record without them means.
  */
-export function withoutStamps({ wakeVersion, wakeSeed, ...record }: objects.ObjectRecord): objects.ObjectRecord {
+function withoutVersions({ wakeVersion, wakeSeed, ...record }: objects.ObjectRecord): objects.ObjectRecord {
   if (wakeVersion !== undefined) assert.equal(wakeVersion, record.version);
   if (wakeSeed !== undefined) assert.equal(wakeSeed, `${record.wakeAt} `);
   const timers = record.timers?.map(({ version, seed, ...timer }) => {

@@ -10,7 +10,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { BANK, type Bank, defineBank } from "./bank-app.js";
 import { oldBuild } from "./old-build.js";
 import { readRecording, releases, unpack } from "./pack.js";
-import { withoutStamps } from "./reopened.js";
+import { asExportedBy } from "./reopened.js";
 
 for (const release of releases()) {
   const { objects: recorded, offices } = readRecording(release);
@@ -24,7 +24,7 @@ for (const release of releases()) {
     const from = below(below(join(top, "backup")));
     const records = objects.decodeValue(Buffer.from(recorded.records, "base64")) as objects.ObjectRecord[];
     const byName = (all: readonly objects.ObjectRecord[]) =>
-      new Map(all.map((r) => [`${r.type} ${r.key}`, withoutStamps(r)]));
+      new Map(all.map(asExportedBy(release)).map((r) => [`${r.type} ${r.key}`, r]));
     await b.ok("backup", "verify", from);
     const { out } = await runCaptured("object", "export", recorded.keyspace, "--from", from, "--force");
     const lines = out.trimEnd().split("\n");
