@@ -200,7 +200,7 @@ export const ERROR_CODES = {
     "the disk failed or refused access",
     "check the disk and the permissions of this user; restart the host if it has stopped",
   ),
-  DL_ERR_VERSION: rejected("a newer format or protocol version", "run a version that reads it"),
+  DL_ERR_VERSION: rejected("a format or protocol of another version", "run a version that reads it"),
   DL_ERR_MALFORMED: rejected(
     "a message or file does not have the required form",
     "see the message; the error is in the sender",
@@ -262,8 +262,6 @@ const ERROR_REASONS = [
   "deploying",
   /** The host is too old for this operation on a shard. */
   "unknownOperation",
-  /** The host is too old for calls in the name of a browser's user. */
-  "browsersUnsupported",
   /** A command was watched, or called without a call id. */
   "isCommand",
   /** The arguments do not fit their schemas. The message holds nothing private, so a browser may see it. */

@@ -3,9 +3,7 @@ import * as path from "node:path";
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import { pulled } from "../../shared/pulled.js";
-import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import { supports } from "../db/index.js";
 import {
   type BackupOperation,
   type BackupResult,
@@ -51,13 +49,8 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
   return { id, directory, ...progress, running: outcome === undefined, failed, ...lists };
 }
 
-/** Throws DL_ERR_VERSION while a host may be too old to stream its exports. */
 export async function* downloadBackup(context: OrderContext, mastersOnly: boolean, signal: AbortSignal) {
-  const { env, master, view } = context;
-  if (!mastersOnly && !supports(view.db, "createCopy")) {
-    const version = versionOfLevel(FEATURES.createCopy);
-    throw new OpError("DL_ERR_VERSION", `a download needs version ${version} or later on all masters and hosts`);
-  }
+  const { env, master } = context;
   let operation: BackupOperation | undefined;
   const parts = pulled<DownloadPart>((send) => {
     operation = master.backups.begin(mastersOnly, () => downloadTarget(env, send, signal));

@@ -66,7 +66,7 @@ async function useLevel2(t: TestContext, d: Deployment): Promise<void> {
   });
 }
 
-test("hosts need no access to the directory; old ones that do are named as the reason, also on a retry", async (t) => {
+test("hosts need no access to the directory at any feature level, and failed backups do not pile up", async (t) => {
   const b = await BackedUp.open(t, { hosts: 2, shards: 2 });
   // Both hosts run on one machine, which has a disk of its own.
   const theirDisk = b.d.pathOf("their disk");
@@ -87,9 +87,14 @@ test("hosts need no access to the directory; old ones that do are named as the r
   await b.ok("backup", "verify", whole.directory);
 
   await useLevel2(t, b.d);
+  assert.deepEqual([(await backUp()).failed, existsSync(theirDisk)], [0, false]);
+  for (const host of b.hosts) {
+    t.mock.method(host, "streamExport", () => {
+      throw new OpError("DL_ERR_STORAGE_FAILED");
+    });
+  }
   const first = await backUp();
   assert.equal(first.failed, 2);
-  for (const { error } of first.entries.slice(1)) assert.match(error ?? "", /the master does not see it/);
   assert.deepEqual((await backUp()).pruned, [first.id], "failed backups do not pile up");
 });
 

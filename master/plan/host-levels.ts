@@ -3,9 +3,16 @@
  * of 0.2 skips entries of object shards that it does not know, and could then lead with a stale state.
  *
  * Invariants: the level does not rise above that of a host that has a member or may get one. A silent host with members
- * counts as old, because it may return with any version. A host below the level in force gets no replicas.
+ * counts as old, because it may return with any version. A host below the level in force, or outside the
+ * upgrade window, gets no replicas. Its reports are still taken, so that it is not replaced as a dead one.
  */
-import { FEATURE_LEVEL, HOSTS_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
+import {
+  FEATURE_LEVEL,
+  HOSTS_LEVEL_MIN,
+  outsideWindow,
+  PEER_LEVEL_MIN,
+  versionOfLevel,
+} from "../../shared/types/features.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
@@ -28,10 +35,9 @@ export function levelOfHosts(view: LevelView): number {
   return lowest ?? ANY_HOST;
 }
 
-/** True if the host runs a version below the level in force. Its peers refuse it. */
+/** True if the host runs a version below the level in force, or outside the upgrade window. Its peers refuse it. */
 export function isTooOld({ db, image }: LevelView, hostId: HostId): boolean {
-  if (db.featureLevel < HOSTS_LEVEL_MIN) return false;
-  return (image.report(hostId)?.featureLevel ?? db.featureLevel) < db.featureLevel;
+  return (image.report(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
 }
 
 /** Says that the host is too old or holds the level back, and what to do; empty if neither is so. */
@@ -39,6 +45,7 @@ export function levelNote(view: LevelView, hostId: HostId): string {
   const { db, image } = view;
   const report = image.report(hostId);
   if (isTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
+    if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${outsideWindow(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
@@ -79,7 +86,8 @@ function allowedBy({ db, detector, image }: LevelView, hostId: HostId): number |
   const record = db.hosts.get(hostId);
   const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;
   const isRunning = seen?.fresh === true && seen.state !== "Stopping";
-  const reported = Math.max(ANY_HOST, image.report(hostId)?.featureLevel ?? 0);
+  const level = image.report(hostId)?.featureLevel ?? 0;
+  const reported = level < PEER_LEVEL_MIN ? ANY_HOST : level;
   if (record?.removed === true) return hasMembers && isRunning ? reported : undefined;
   if (isRunning) return reported;
   if (hasMembers) return ANY_HOST;

@@ -10,7 +10,7 @@ import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
 import { JoinBuffer } from "./frame.js";
-import { checkCompatible, completeHello, type LocalHello } from "./hello.js";
+import { checkCompatible, checkWindow, completeHello, type LocalHello } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import type { AddressBook, Hello, TransportHandler, TransportStats } from "./port.js";
@@ -117,7 +117,9 @@ export class TransportCore {
 
   /** Throws an OpError if this peer must be refused. */
   admit(peer: Hello): void {
-    checkCompatible(this.hello(), peer);
+    const local = this.hello();
+    checkCompatible(local, peer);
+    checkWindow(local, peer);
     this.handler.onHello(peer);
   }
 

@@ -14,7 +14,7 @@
 import { type ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isErrorCode, isOpError, OpError } from "../../shared/errors.js";
-import type { Build } from "../../shared/types/features.js";
+import { type Build, outsideWindow, PEER_LEVEL_MIN } from "../../shared/types/features.js";
 import { isUuid, type Target } from "../../shared/types/ids.js";
 import { isAddress, parseAddress } from "./address.js";
 import { beginFrame, FrameKind, sealFrame, WIRE_VERSION_MAX, WIRE_VERSION_MIN } from "./frame.js";
@@ -94,6 +94,19 @@ export function checkCompatible(local: Hello, peer: Hello): void {
     const ours = `${local.wireVersionMin} to ${local.wireVersionMax}`;
     throw new OpError("DL_ERR_VERSION", `${peer.raftAddress} speaks wire versions ${theirs}, expected ${ours}`);
   }
+}
+
+/**
+ * Throws DL_ERR_VERSION for a peer that is older than the release before. A required level within the window refuses it
+ * too, with the shorter way out (nodehost/peers/peer-rules.ts).
+ *
+ * The window is not announced as the required level, because an older master ends when a peer requires a level that it
+ * does not know: one new master would stop all others. And it is checked here rather than around the transport, because an
+ * application's own transport may pass no build on.
+ */
+export function checkWindow({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
+  if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;
+  throw new OpError("DL_ERR_VERSION", `${raftAddress} ${outsideWindow(build?.version)}`);
 }
 
 /** Throws if `target` is a host id and the peer has a different one. */

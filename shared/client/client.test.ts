@@ -4,10 +4,11 @@ import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { decodeKvAnswer, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { addFakeHost } from "../../test/kit/fake-host.js";
 import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
 import { type ErrorCode, OpError } from "../errors.js";
-import { NODE_HOST_SERVICE, serve } from "../wire/index.js";
+import { NODE_HOST_SERVICE } from "../wire/index.js";
 import { HostClient, ShardClient } from "./index.js";
 
 function code(expected: ErrorCode, outcome?: string): (error: unknown) => boolean {
@@ -47,11 +48,8 @@ async function fakeHost(t: TestContext, answer: (call: string) => Promise<Uint8A
     ...none,
     propose: async () => ({ value: 0, data: await reply("propose"), index: 1 }),
     read: async () => ({ data: await reply("read"), applied: 1, found: true }),
-  } as unknown as Parameters<typeof serve<typeof NODE_HOST_SERVICE>>[1];
-  server.addService(
-    NODE_HOST_SERVICE,
-    serve(NODE_HOST_SERVICE, handlers, () => {}),
-  );
+  } as unknown as Parameters<typeof addFakeHost>[1];
+  addFakeHost(server, handlers);
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) => {
       if (error === null) resolve(bound);

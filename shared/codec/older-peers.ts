@@ -1,14 +1,14 @@
 /**
  * The phrases that carry meaning between versions, and the only code that reads meaning out of our own messages.
  *
- * Versions before 0.4 send errors without a `reason`, and tell errors of one code apart by their text. So hosts keep
- * writing these phrases, and an error from an older host gets its fields here, when it arrives. Answers of commands, errors
- * of tasks, faults of replicas and operations of masters are stored or reported as text alone, so they are read here too.
+ * Clients before 0.4 know no `reason`, and tell errors of one code apart by their text. So hosts keep writing these
+ * phrases. Answers of commands, errors of tasks, faults of replicas and operations of masters are stored or reported as
+ * text alone, so they are read here.
  *
  * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.test.ts tries
  * them on the released builds. Other code reads `OpError.reason`, and all other messages may be reworded.
  */
-import type { ErrorCode, ErrorFields } from "../errors.js";
+import type { ErrorFields } from "../errors.js";
 import { hex32 } from "./mix.js";
 
 /** Each phrase begins the detail of an error, unless its comment says otherwise. `method` is "type.name". */
@@ -41,43 +41,7 @@ export const PHRASES = {
   stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
 
-/** Returns the fields that a host before 0.4 means with this error. */
-export function fieldsOfOlderError(code: ErrorCode, detail: string): ErrorFields {
-  switch (code) {
-    case "DL_ERR_INVALID_ARGUMENT":
-      return fieldsOfInvalidArgument(detail);
-    case "DL_ERR_CALL_EXPIRED": {
-      const [, ms] = /: (\d{1,16}) ms late$/.exec(detail) ?? [];
-      return ms === undefined ? {} : { reason: "deadline", lateMs: Number(ms) };
-    }
-    case "DL_ERR_SHARD_NOT_READY":
-      return detail.includes(PHRASES.deploying) ? { reason: "deploying" } : {};
-    case "DL_ERR_PERMISSION_DENIED":
-      // Version 0.2 demands role admin before it finds that it does not know the operation `caller`.
-      return detail.includes("caller of objects needs role") ? { reason: "unknownOperation" } : {};
-    default:
-      return {};
-  }
-}
-
-function fieldsOfInvalidArgument(detail: string): ErrorFields {
-  if (/^(there is no object "|"[^"]*" has no command or query ")/.test(detail)) {
-    if (detail.endsWith(PHRASES.unknownEverywhere)) return { reason: "unknownEverywhere" };
-    // Version 0.2 takes the mark of a browser's call for a part of the type.
-    return { reason: detail.startsWith('there is no object "@') ? "browsersUnsupported" : "unknownHere" };
-  }
-  if (/^"[^"]*" has no /.test(detail)) return { reason: "unknownEverywhere" };
-  if (detail.startsWith(PHRASES.unknownOperation)) return { reason: "unknownOperation" };
-  const [, seconds] = /^the latest time of the call is (\d{1,16}) s away, at most/.exec(detail) ?? [];
-  if (seconds !== undefined) return { reason: "deadline", lateMs: -1000 * Number(seconds) };
-  // Before the next two, whose phrases the message of an application's schema could contain.
-  if (ABOUT_ARGUMENTS.test(detail)) return fieldsOfWrongArguments(detail);
-  if (IS_COMMAND.test(detail)) return { reason: "isCommand" };
-  return /(^|: )expected type /.test(detail) ? { reason: "unknownRecordType" } : {};
-}
-
-/** Both begin with a type, a dot, and the name of a method, which may have spaces. */
-const IS_COMMAND = /^[A-Za-z][\w.-]{0,63}\..{0,64}? is a command/su;
+/** Begins with a type, a dot, and the name of a method, which may have spaces. */
 const ABOUT_ARGUMENTS =
   /^[A-Za-z][\w.-]{0,63}\..{0,64}?(?: has \d+ arguments, expected|, argument \d+(: its schema (?:threw|is asynchronous))?)/su;
 
@@ -85,13 +49,6 @@ const ABOUT_ARGUMENTS =
 export function fieldsOfWrongArguments(text: string): ErrorFields {
   const match = ABOUT_ARGUMENTS.exec(text);
   return match === null || match[1] !== undefined ? {} : { reason: "schemaMismatch" };
-}
-
-/**
- * True if this is the detail with which a host of any version refuses to import the record with this key and no type.
- */
-export function refusesUntypedRecord(detail: string, key: string): boolean {
-  return detail.startsWith(PHRASES.unknownRecordType(` ${JSON.stringify(key)}`));
 }
 
 /** True for the stored reason of an operation that restores a shard. */

@@ -8,7 +8,7 @@ import { all } from "../../test/kit/data-model.js";
 import { pageOf, userOf, webServer } from "../../test/kit/pages.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
-import { type CursorRow, type FollowOptions, pageAt } from "./follow.js";
+import type { CursorRow, FollowOptions } from "./follow.js";
 
 const Room = defineObject("room", {
   initial: () => ({ isOpen: false }),
@@ -129,14 +129,4 @@ test("pages learn of the removal of an object that never had a row", async (t) =
   await drumline.object(Room, "empty").close();
   assert.deepEqual(await rows, []);
   await eventually("the server has let go", () => stats().watches + stats().upstreams === 0);
-});
-
-test("a host of 0.3 serves last: 0, and is not taken to have obeyed another number", async () => {
-  const old = { page: async () => ({ exists: true, born: 3, last: 9, rows: [], upTo: 9 }) };
-  const followed = { type: "room", key: "a", collection: "messages" };
-  const { signal } = new AbortController();
-  const position = { born: 0, after: 0, last: 0 };
-  await pageAt(old, followed, position, signal);
-  assert.deepEqual([position.born, position.after], [3, 9]);
-  await assert.rejects(pageAt(old, followed, { born: 0, after: 0, last: 1 }, signal), { code: "DL_ERR_VERSION" });
 });

@@ -176,13 +176,9 @@ export async function pageAt(
   signal: AbortSignal,
 ): Promise<FollowedPage | undefined> {
   const { after, last } = position;
-  // A host before 0.4 ignores `last`, and answers with no rows and the end of the collection.
   const from = last === undefined ? { after } : { after: Number.MAX_SAFE_INTEGER, last };
   const page = await transport.page({ ...followed, ...from }, signal);
   if (last !== undefined) {
-    if (last > 0 && page.after === undefined) {
-      throw new OpError("DL_ERR_VERSION", "last of follow needs hosts of version 0.4 or later, unless it is 0");
-    }
     position.after = page.after ?? page.last;
     position.last = undefined;
   }

@@ -7,7 +7,6 @@
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { fieldsOfOlderError } from "../codec/older-peers.js";
 import {
   copyError,
   detailOf,
@@ -120,9 +119,7 @@ export function errorFromWire(received: ErrorOnWire, cause?: unknown): OpError {
   const outcome = outcomeFrom(received.outcome ?? "");
   const options = cause === undefined ? { outcome } : { outcome, cause };
   if (code !== null && isErrorCode(code)) {
-    const fields = received.reason
-      ? fieldsFrom(received.reason, received.lateMs ?? 0)
-      : fieldsOfOlderError(code, detail ?? "");
+    const fields = fieldsFrom(received.reason ?? "", received.lateMs ?? 0);
     return new OpError(code, detail ? detail : undefined, { ...options, fields });
   }
   // A newer server may have codes that this client does not know.

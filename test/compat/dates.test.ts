@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import * as server from "../../deploy/server/index.js";
-import { connect, type ObjectClient, valueToJson } from "../../nodehost/objects.js";
+import { type ObjectClient, valueToJson } from "../../nodehost/objects.js";
 import * as browser from "../../shared/web/browser/index.js";
 import { Calendar, TIMES } from "../kit/calendar.js";
 import { all } from "../kit/data-model.js";
@@ -140,27 +140,4 @@ test("the clients of 0.3 get an error for a Date, and their other calls go on", 
   await assert.rejects(one.set(AT), tooOld);
   await assert.rejects(firstOf(one.watch("isAfter", AT)), tooOld);
   assert.deepEqual([await one.due(), oldPage.sockets.length, newPage.sockets.length], [AT, 1, 1]);
-});
-
-test("a host of 0.3 refuses a Date and changes nothing, and takes it after its upgrade", async (t) => {
-  const data = await tempDir();
-  const before = await opened(t, await (await oldBuild("ef507d80")).server(), { data });
-  const client = await connect(before.addresses.api, PATIENT);
-  t.after(() => client.close());
-  const one = client.object(Calendar, "a");
-  await assert.rejects(one.set(AT), { code: "DL_ERR_COMMAND_FAILED", message: UNREADABLE });
-  await assert.rejects(one.isAfter(AT), UNREADABLE);
-  assert.match(await http(before, "a/set", `[${AS_JSON}]`), /^400 /);
-  const record = { type: "calendar", key: "a", state: { due: null } };
-  const timers = [{ name: "t", time: 1, command: "set", args: [AT] }];
-  for (const parts of [
-    { state: { due: AT } },
-    { collections: { days: { rows: [{ key: 1, value: AT }] } } },
-    { timers },
-  ])
-    await assert.rejects(client.import([{ ...record, ...parts }]), /nothing was imported/);
-  assert.deepEqual([await one.echo(1), await all(client.export())], [1, []]);
-  client.close();
-  await before.close();
-  await passesDates(await opened(t, server, { data }), "a");
 });

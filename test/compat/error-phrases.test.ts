@@ -1,6 +1,6 @@
 /**
- * Checks shared/codec/older-peers.ts against the released builds, in both directions: errors of older hosts get the
- * fields that present hosts send, and the code of 0.3 that reads messages treats present hosts like its own.
+ * Checks shared/codec/older-peers.ts against the released builds: the code of 0.3 that reads messages treats present hosts
+ * like its own. The errors of present hosts and of the release before have the same fields.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import { errorFromWire, errorToWire } from "../../shared/wire/grpc-status.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { oldBuild } from "./old-build.js";
+import { oldBuild, PREVIOUS } from "./old-build.js";
 
 const [V02, V03] = ["d0943532", "ef507d80"];
 const PATIENT = { timeoutMs: HANG_MS };
@@ -63,8 +63,6 @@ interface Case {
   readonly call: ObjectCall;
   readonly reason: OpError["reason"];
   readonly isWatch?: true;
-  /** The reason from a host of 0.2, if it differs. */
-  readonly of02?: OpError["reason"];
 }
 
 function cases(): Case[] {
@@ -77,7 +75,7 @@ function cases(): Case[] {
   return [
     { call: { ...command("add", [1]), type: "hall" }, reason: "unknownHere" },
     { call: command("none", []), reason: "unknownHere" },
-    { call: operationCall(1, "find", find), reason: "unknownEverywhere", of02: "unknownOperation" },
+    { call: operationCall(1, "find", find), reason: "unknownEverywhere" },
     { call: { ...operationCall(1, "status", undefined), name: "none" }, reason: "unknownOperation" },
     { call: operationCall(1, "import", { records, replace: false }), reason: "unknownRecordType" },
     { call: { ...command("add", [1]), id: undefined }, reason: "isCommand" },
@@ -112,12 +110,12 @@ async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<u
   return await check("hall").catch((error: unknown) => error);
 }
 
-for (const release of [V02, V03, undefined]) {
+for (const release of [PREVIOUS, undefined]) {
   test(`the errors of a host of ${release ?? "this version"} arrive with their fields`, async (t) => {
     const shards = clientOf(t, await startHost(t, release));
     for (const one of cases()) {
       const error = await errorOf(shards, one);
-      assert.equal(error.reason, (release === V02 ? one.of02 : undefined) ?? one.reason, error.message);
+      assert.equal(error.reason, one.reason, error.message);
       const timeMs = one.call.id && timeOfRefusal(error, one.call.id);
       assert.equal(Math.abs((timeMs ?? 0) - Date.now()) < 10 * MINUTE, one.reason === "deadline", error.message);
     }
@@ -153,25 +151,15 @@ test("released clients treat the errors of this version like those of a host of 
   assert.deepEqual(await decisionsOn(await startHost(t)), await decisionsOn(await startHost(t, V03)));
 });
 
-test("both versions understand what a host has learned from others about an unknown method", async () => {
-  const explain = async (build: { Rollout: typeof Rollout; UnknownMethod: typeof UnknownMethod }, known: string) => {
-    const ask = async () => new Map([["room", new Set([known])]]);
-    const unknown = new build.UnknownMethod(PHRASES.unknownMember("room", "command or query", "add"), "room", "add");
-    return await new build.Rollout({ env: createRealEnv(), others: () => ["other:1"], ask }).explain("rooms", unknown);
-  };
-  const [rollout, wire] = [
-    await moduleOf03("nodehost/objects/calls/rollout.js"),
-    await moduleOf03("shared/wire/grpc-status.js"),
-  ];
+test("a client of 0.3 understands what a host has learned from others about an unknown method", async () => {
+  const wire = await moduleOf03("shared/wire/grpc-status.js");
   const { UnknownName } = await moduleOf03("shared/client/unknown-name.js");
-  const fromOld = async (known: string) => errorFromWire(wire.errorToWire(await explain(rollout, known)));
-  assert.deepEqual(
-    [(await fromOld("add")).reason, (await fromOld("other")).reason],
-    ["deploying", "unknownEverywhere"],
-  );
-
-  const toOld = async (known: string) =>
-    wire.errorFromWire(errorToWire(await explain({ Rollout, UnknownMethod }, known)));
+  const toOld = async (known: string) => {
+    const ask = async () => new Map([["room", new Set([known])]]);
+    const unknown = new UnknownMethod(PHRASES.unknownMember("room", "command or query", "add"), "room", "add");
+    const rollout = new Rollout({ env: createRealEnv(), others: () => ["other:1"], ask });
+    return wire.errorFromWire(errorToWire(await rollout.explain("rooms", unknown)));
+  };
   const name = new UnknownName();
   assert.equal(name.doubts(await toOld("other")), false);
   const deploying = await toOld("add");
@@ -179,10 +167,9 @@ test("both versions understand what a host has learned from others about an unkn
   assert.equal(name.explain(wire.errorFromWire({ code: "DL_ERR_NOT_LEADER" })), deploying);
 });
 
-test("the text of an error that has a reason on the wire decides nothing", () => {
+test("the text of an error on the wire decides nothing", () => {
   const sent = { code: "DL_ERR_INVALID_ARGUMENT", detail: PHRASES.unknownType("hall") };
-  assert.equal(errorFromWire(sent).reason, "unknownHere");
-  for (const reason of ["other", "of a later version"])
+  for (const reason of ["", "other", "of a later version"])
     assert.equal(errorFromWire({ ...sent, reason }).reason, undefined);
   assert.equal(errorFromWire({ ...sent, reason: "deadline", lateMs: Number.NaN }).lateMs, undefined);
 });

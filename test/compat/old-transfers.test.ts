@@ -24,35 +24,32 @@ function defineRoom({ defineObject, collection }: typeof objects) {
   });
 }
 
-for (const isHostOld of [true, false]) {
-  test(`clients of 0.3 and of today read each other's exports, on a host of ${isHostOld ? "0.3" : "today"}`, async (t) => {
-    const old = await oldBuild("ef507d80");
-    const Room = defineRoom(isHostOld ? await old.objects() : objects);
-    const { open } = isHostOld ? await old.server() : server;
-    const host = await open({ objects: [Room], data: await tempDir(), shards: 1, ...PATIENT });
-    t.after(() => host.close());
-    const then = await (await old.objects()).connect(host.addresses.api, PATIENT);
-    const now = await objects.connect(host.addresses.api, PATIENT);
-    t.after(() => [then, now].map((client) => client.close()));
-    const room = now.object(Room, "a");
-    await room.fill(ROWS);
-    const warnings: string[] = [];
-    const options = { replace: true, onWarning: (text: string) => void warnings.push(text) };
-    await then.import(await all(now.export()), { replace: true });
-    await now.import(await all(then.export()), options);
-    assert.deepEqual([await room.size(), warnings], [ROWS, []]);
+test("clients of 0.3 and of today read each other's exports", async (t) => {
+  const old = await oldBuild("ef507d80");
+  const Room = defineRoom(objects);
+  const host = await server.open({ objects: [Room], data: await tempDir(), shards: 1, ...PATIENT });
+  t.after(() => host.close());
+  const then = await (await old.objects()).connect(host.addresses.api, PATIENT);
+  const now = await objects.connect(host.addresses.api, PATIENT);
+  t.after(() => [then, now].map((client) => client.close()));
+  const room = now.object(Room, "a");
+  await room.fill(ROWS);
+  const warnings: string[] = [];
+  const options = { replace: true, onWarning: (text: string) => void warnings.push(text) };
+  await then.import(await all(now.export()), { replace: true });
+  await now.import(await all(then.export()), options);
+  assert.deepEqual([await room.size(), warnings], [ROWS, []]);
 
-    const first = async (rows: objects.ObjectWatch<objects.CursorRow>): Promise<objects.CursorRow> => {
-      for await (const row of rows) return row;
-      return assert.fail("the loop has ended");
-    };
-    const { cursor } = await first(now.follow(Room, "a", "messages", { after: ROWS - 2 }));
-    assert.equal((await first(now.follow(Room, "a", "messages", { after: cursor }))).key, ROWS);
-    const last = await first(now.follow(Room, "a", "messages", { last: 1 })).catch(({ code }) => ({ key: code }));
-    assert.equal(last.key, isHostOld ? "DL_ERR_VERSION" : ROWS);
+  const first = async (rows: objects.ObjectWatch<objects.CursorRow>): Promise<objects.CursorRow> => {
+    for await (const row of rows) return row;
+    return assert.fail("the loop has ended");
+  };
+  const { cursor } = await first(now.follow(Room, "a", "messages", { after: ROWS - 2 }));
+  assert.equal((await first(now.follow(Room, "a", "messages", { after: cursor }))).key, ROWS);
+  const last = await first(now.follow(Room, "a", "messages", { last: 1 }));
+  assert.equal(last.key, ROWS);
 
-    await now.import([{ type: "room", key: "a", state: {}, collections: { retired: { last: 1 } } }], options);
-    assert.match(warnings.join("\n"), /^record 1: replacing room "a" deletes its 4100 rows of messages[^\n]*$/);
-    assert.deepEqual(await all(now.follow(Room, "a", "messages", { after: cursor, untilRemoved: true })), []);
-  });
-}
+  await now.import([{ type: "room", key: "a", state: {}, collections: { retired: { last: 1 } } }], options);
+  assert.match(warnings.join("\n"), /^record 1: replacing room "a" deletes its 4100 rows of messages[^\n]*$/);
+  assert.deepEqual(await all(now.follow(Room, "a", "messages", { after: cursor, untilRemoved: true })), []);
+});

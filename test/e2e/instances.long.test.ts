@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import { oldBuild } from "../compat/old-build.js";
+import { oldBuild, PREVIOUS } from "../compat/old-build.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 
 interface ReadyLine {
@@ -62,7 +62,7 @@ async function answerOf({ httpAddress }: ReadyLine, path: string): Promise<strin
 
 test("one command runs, watches and stops all hosts of a machine", async (t) => {
   const limit = limitOf(t);
-  const old = (await oldBuild()).main;
+  const old = (await oldBuild(PREVIOUS)).main;
   const directory = join(await tempDir(), "deployment");
   const data = join(directory, "machine");
   mkdirSync(directory);

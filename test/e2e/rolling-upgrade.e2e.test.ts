@@ -1,7 +1,8 @@
 /**
- * A rolling upgrade from the released build 7bd38e7 in the documented order and under load: every host, then every
+ * A rolling upgrade from the release before, in the documented order and under load: every host, then every
  * master, one at a time and each on its own directory. Before the last master is upgraded, one host and one master
- * return to the old build. Clients and commands of both builds must work with processes of both.
+ * return to the old build. Clients and commands of both builds must work with processes of both, and in the end those of
+ * every release with the new processes.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,9 +10,10 @@ import { HostViews, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL, PEER_LEVEL_MIN } from "../../shared/types/features.js";
 import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.js";
-import { oldBuild } from "../compat/old-build.js";
+import { oldBuild, PREVIOUS } from "../compat/old-build.js";
+import { releases } from "../compat/pack.js";
 import { Writers } from "../compat/writers.js";
 import { checkLinearizable } from "../linear/checker.js";
 import { kvModel } from "../linear/models.js";
@@ -23,9 +25,9 @@ interface Host {
   readonly version: string;
 }
 
-test("hosts and masters of 7bd38e7 are upgraded one by one, and back, while clients write", async (t) => {
+test(`hosts and masters of ${PREVIOUS} are upgraded one by one, and back, while clients write`, async (t) => {
   const limit = limitOf(t);
-  const old = await oldBuild();
+  const old = await oldBuild(PREVIOUS);
   const deployment = await MixedDeployment.start(t, old.main, limit);
   const today = MAIN;
   const { hostAddresses } = deployment;
@@ -38,7 +40,7 @@ test("hosts and masters of 7bd38e7 are upgraded one by one, and back, while clie
 
   const writers = new Writers();
   const clients: ShardClient[] = [];
-  for (const library of [{ ShardClient, ShardRegistry }, await old.client()]) {
+  for (const library of [{ ShardClient, ShardRegistry }, await (await oldBuild()).client()]) {
     const registry = await library.ShardRegistry.open(hostAddresses);
     const client = new library.ShardClient(registry);
     t.after(() => client.close());
@@ -82,18 +84,21 @@ test("hosts and masters of 7bd38e7 are upgraded one by one, and back, while clie
   const { hosts }: { hosts: Host[] } = JSON.parse(await deployment.run(today, "host list --json"));
   const versions = new Map(hosts.map(({ apiAddress, version }) => [apiAddress, version]));
   const builds = hostAddresses.map((address) => versions.get(address));
-  assert.deepEqual(builds, [VERSION, VERSION, "0.1"], "host list tells which hosts are done");
+  assert.deepEqual(builds, [VERSION, VERSION, "0.4.0"], "host list tells which hosts are done");
   for (const name of ["h3", "m1", "m2"] as const) await replace(name, today);
   for (const name of ["h1", "m1"] as const) await replace(name, old.main);
   for (const name of ["h1", "m1"] as const) await replace(name, today);
   const level = async (): Promise<number> => JSON.parse(await deployment.run(today, "status --json")).featureLevel;
-  assert.equal(await level(), 1, "a master of the old build is left");
+  assert.equal(await level(), PEER_LEVEL_MIN, "a master of the old build is left");
   await replace("m3", today);
   await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL);
 
   await writers.stop();
-  await useCommand(deployment, old.main, "kv");
-  await useHosts((await old.client()).HostClient, hostAddresses, shardIds);
+  for (const release of releases()) {
+    const { main, client } = await oldBuild(release);
+    await useCommand(deployment, main, "kv");
+    await useHosts((await client()).HostClient, hostAddresses, shardIds);
+  }
   for (const client of clients) await writers.readAll(client);
   const { verdict, keys } = checkLinearizable(kvModel, writers.history);
   const bad = keys.filter((key) => key.verdict !== "linearizable").map((key) => key.key);

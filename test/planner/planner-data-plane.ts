@@ -18,8 +18,10 @@ import {
   type PeerContact,
   type ShardLoad,
 } from "../../shared/types/control.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf, quorumSize, roleOf, targetOf } from "../../shared/types/membership.js";
+import { VERSION } from "../../shared/version.js";
 import { newlyFatal } from "../kit/survival.js";
 
 export const TIMING = deriveTiming(5_000);
@@ -393,8 +395,8 @@ export class WorldModel {
       recoveredSequence: 0,
       durableSequence: 0,
       controlLevel: CONTROL_LEVEL,
-      version: "0.2.0",
-      featureLevel: 2,
+      version: VERSION,
+      featureLevel: FEATURE_LEVEL,
       uptimeMs: this.nowMs - host.startedMs,
       load: { ...host.disk, replicas: clusterInfo.length, leaders: clusterInfo.filter((c) => c.isLeader).length },
     };

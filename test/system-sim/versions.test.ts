@@ -1,6 +1,6 @@
 /**
  * Feature levels with real masters and hosts on virtual time. A host plays an older version by reporting that version,
- * sending its build in the handshake (0.2 has none), and ignoring the level in the masters' replies.
+ * sending its build in the handshake, and ignoring the level in the masters' replies.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,7 +18,7 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { TransportFactory } from "../../nodehost/transport/tcp-transport.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
+import { FEATURE_LEVEL, PEER_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
 import { volume } from "../kit/volume.js";
 
@@ -34,12 +34,12 @@ const PUT = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("b") 
 
 type Version = keyof typeof OLDER | "today";
 
-const OLDER = { "0.2": { version: "0.2.0", featureLevel: 2 }, "0.3": { version: "0.3.0", featureLevel: 3 } } as const;
+const OLDER = { "0.3": { version: "0.3.0", featureLevel: 3 }, "0.4": { version: "0.4.0", featureLevel: 4 } } as const;
 const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL)} or later`;
 
 function withBuildOf(version: keyof typeof OLDER, make: TransportFactory | undefined): TransportFactory {
   return (setup) => {
-    const build = version === "0.2" ? undefined : { ...OLDER[version], requiredLevel: 0 };
+    const build = { ...OLDER[version], requiredLevel: 0 };
     const hello = () => ({ ...setup.hello(), build });
     return make?.({ ...setup, hello }) ?? assert.fail("a simulated network");
   };
@@ -125,7 +125,7 @@ class Deployment {
     const process = this.cluster.newProcess(this.cluster.machine(number));
     const nats = this.#bus(number);
     const { reportIntervalMs, peerEvidenceMs: peerSilenceMs } = TIMING;
-    const older = version === "today" ? "0.2" : version;
+    const older = version === "today" ? "0.4" : version;
     const client: MasterClientFactory = ({ learnFeatureLevel: _, ...host }) => {
       const options = { bus: nats, env: process.env, host, deploymentId: DEPLOYMENT, reportIntervalMs };
       const real = new NatsMasterClient({ ...options, onPushed: () => {} });
@@ -159,16 +159,19 @@ class Deployment {
     return HOSTS.map((number) => this.cluster.host(number).appliedIndex(SHARD));
   }
 
-  async fileVersion(number: number): Promise<number | undefined> {
-    return (await this.cluster.world.until(readIdentity(this.cluster.machine(number).disk, "/data")))?.version;
+  /** The level that a version must know to open the directory of a host; 0 if any version can. */
+  async storedLevel(number: number): Promise<number> {
+    return (
+      (await this.cluster.world.until(readIdentity(this.cluster.machine(number).disk, "/data")))?.featureLevel ?? 0
+    );
   }
 }
 
 test("the level rises with the last host, and hosts keep it without their masters", async () => {
-  const deployment = await Deployment.begin(["today", "today", "0.2"]);
-  assert.equal(deployment.level, 2);
-  assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [2, 2]);
-  assert.equal(await deployment.fileVersion(0), 1, "0.2 can still open the directory");
+  const deployment = await Deployment.begin(["today", "today", "0.4"]);
+  assert.equal(deployment.level, 4);
+  assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [4, 4]);
+  assert.equal(await deployment.storedLevel(0), 4, "0.4 can still open the directory");
   const note = `holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`;
   assert.deepEqual(levelLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
@@ -180,54 +183,52 @@ test("the level rises with the last host, and hosts keep it without their master
   deployment.stop(2);
   await deployment.startMaster();
   await deployment.run();
-  assert.equal(deployment.level, 2, "a silent host with members may return as it was");
+  assert.equal(deployment.level, 4, "a silent host with members may return as it was");
   await deployment.start(2, "today");
   await deployment.run(3 * TIMING.reportIntervalMs);
   assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
   assert.deepEqual(levelLines(deployment.view), []);
-  assert.equal(await deployment.fileVersion(0), 2);
+  assert.equal(await deployment.storedLevel(0), FEATURE_LEVEL);
 
   deployment.stop(MASTER);
   await deployment.start(0, "today");
   assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
 });
 
-test("each level rises with the last host below it, and a silent host with members keeps the level in force", async () => {
-  const deployment = await Deployment.begin(["today", "0.3", "0.2"]);
-  assert.equal(deployment.level, 2);
-  await deployment.start(2, "today");
+test("a host outside the upgrade window gets no replicas, lets no level rise, and is named with the ways out", async () => {
+  const deployment = await Deployment.begin(["today", "today", "today", "0.3"]);
+  assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [2, 0]);
+  await assert.rejects(deployment.createShard(4), /with a version that is too old/);
+  assert.match(
+    levelLines(deployment.view).join("\n"),
+    /^host-3\.sim:7500: too old: it runs version 0\.3\.0, .* one release at a time, or stop all processes [^\n]*$/,
+  );
+  assert.equal(new Set(await deployment.write()).size, 1, "the other hosts work");
+  await deployment.start(SPARE, "0.4");
   await deployment.run();
-  assert.deepEqual([deployment.level, deployment.levelsOfHosts()[0]], [3, 3]);
-  assert.deepEqual(levelLines(deployment.view), [
-    `host-1.sim:7500: holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`,
-  ]);
-  assert.equal(new Set(await deployment.write()).size, 1, "the host of 0.3 takes part");
-  deployment.stop(1);
-  await deployment.startMaster();
-  await deployment.run();
-  assert.equal(deployment.level, 3);
-  await deployment.start(1, "today");
+  assert.equal(deployment.level, PEER_LEVEL_MIN);
+  await deployment.start(SPARE, "today");
   await deployment.run();
   assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
 });
 
 test("a paused scheduler keeps the level; a removed host, or a dead one without members, does not", async () => {
-  const deployment = await Deployment.begin(["0.2", "today", "today"]);
-  await deployment.start(SPARE, "0.2");
+  const deployment = await Deployment.begin(["0.4", "today", "today"]);
+  await deployment.start(SPARE, "0.4");
   deployment.stop(0);
   await deployment.run();
   assert.equal(deployment.view.db.placedCounts.get(deployment.hostId(0)) ?? 0, 0, "its member was replaced");
-  assert.equal(deployment.level, 2, "the spare host is old");
+  assert.equal(deployment.level, 4, "the spare host is old");
   const scheduler = { kind: "setScheduler", reason: "", atMs: 0 } as const;
   await deployment.commit({ ...scheduler, paused: true });
   await deployment.start(SPARE, "today");
   await deployment.run();
-  assert.equal(deployment.level, 2);
+  assert.equal(deployment.level, 4);
   await deployment.commit({ ...scheduler, paused: false });
   await deployment.run(TIMING.reportIntervalMs);
   assert.equal(deployment.level, FEATURE_LEVEL);
 
-  const other = await Deployment.begin(["0.2", "today", "today"]);
+  const other = await Deployment.begin(["0.4", "today", "today"]);
   other.stop(0);
   await other.commit({ kind: "removeHost", hostId: other.hostId(0), reason: "", atMs: 0 });
   await other.run();
@@ -251,14 +252,14 @@ test("new masters wait for a host before they raise the level, so old hosts can 
 
 test("after the rise an old host gets no replicas", async () => {
   const deployment = await Deployment.begin(["today", "today", "today"]);
-  await deployment.start(SPARE, "0.2");
+  await deployment.start(SPARE, "0.4");
   await deployment.run();
-  await assert.rejects(deployment.createShard(4), /with a version below the feature level/);
+  await assert.rejects(deployment.createShard(4), /with a version that is too old/);
   deployment.stop(2);
   await deployment.run();
   assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
   assert.deepEqual(levelLines(deployment.view), [
-    `host-3.sim:7500: refused by other hosts: it runs version 0.2.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
+    `host-3.sim:7500: refused by other hosts: it runs version 0.4.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
   ]);
   await deployment.start(SPARE, "today");
   await deployment.run();
@@ -266,62 +267,62 @@ test("after the rise an old host gets no replicas", async () => {
 });
 
 test("an old host that is connected when the level rises gets no further entry, until it is upgraded", async () => {
-  const deployment = await Deployment.begin(["today", "today", "0.2"]);
-  await deployment.commit({ kind: "setFeatureLevel", level: 3 });
+  const deployment = await Deployment.begin(["today", "today", "0.4"]);
+  await deployment.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
   await deployment.run();
   const [first = 0, second, old = 0] = await deployment.write();
   assert.ok(first === second && old < first, `applied ${first}, ${second} and ${old}`);
-  await deployment.start(2, "0.2");
+  await deployment.start(2, "0.4");
   await deployment.run();
   assert.ok(deployment.cluster.host(2).appliedIndex(SHARD) <= old);
   assert.match(
     deployment.warnings.join("\n"),
-    /a peer refuses this host.*DL_ERR_VERSION.*install version 0\.3 or later/,
+    /a peer refuses this host.*DL_ERR_VERSION.*install version 0\.5 or later/,
   );
   await deployment.start(2, "today");
   await deployment.run();
   assert.equal(new Set(await deployment.write()).size, 1);
 });
 
-test("whatever the order of upgrades, returns and crashes: no host is at level 3 while an old member runs", async () => {
+test("whatever the order of upgrades, returns and crashes: no host is at the new level while an old member runs", async () => {
   for (let seed = 1; seed <= volume(2, 30); seed++) {
-    const deployment = await Deployment.begin(["0.2", "0.2", "0.2"], seed);
+    const deployment = await Deployment.begin(["0.4", "0.4", "0.4"], seed);
     const { world } = deployment.cluster;
     /** The version that is installed on each machine, also while its host is down. */
-    const installed: Version[] = ["0.2", "0.2", "0.2"];
-    while (deployment.level < 3) {
+    const installed: Version[] = ["0.4", "0.4", "0.4"];
+    while (deployment.level < FEATURE_LEVEL) {
       const number = world.random.int(HOSTS.length);
       const dice = world.random.int(10);
       if (dice === 0) await deployment.startMaster();
       else if (dice < 3) deployment.stop(number);
       else {
         // Operators go back only while another host keeps the way open.
-        const mayReturn = installed.some((version, other) => other !== number && version === "0.2");
-        installed[number] = dice === 3 && mayReturn ? "0.2" : "today";
+        const mayReturn = installed.some((version, other) => other !== number && version === "0.4");
+        installed[number] = dice === 3 && mayReturn ? "0.4" : "today";
         await deployment.start(number, installed[number]);
       }
       await deployment.run(world.random.int(2 * TIMING.downMs));
       const highest = Math.max(deployment.level, ...deployment.levelsOfHosts().map((level) => level ?? 0));
-      assert.ok(highest < 3 || !installed.includes("0.2"), `seed ${seed}: level 3 with ${installed}`);
+      assert.ok(highest < FEATURE_LEVEL || !installed.includes("0.4"), `seed ${seed}: the new level with ${installed}`);
     }
   }
 });
 
-test("without masters a shard has the lowest level of its members' hosts, and no peer is refused", async () => {
+test("without masters a shard has the lowest level of its members' hosts, and the release before is not refused", async () => {
   const cluster = new SimCluster({ hosts: 3 });
   const { world } = cluster;
   const levels = () => HOSTS.map((number) => cluster.machine(number).host?.featureLevelOf(SHARD));
   for (const number of [0, 1]) await world.until(cluster.openHost(number));
   const process = cluster.newProcess(cluster.machine(2));
-  const factories = { ...process.factories, transport: withBuildOf("0.2", process.factories.transport) };
+  const factories = { ...process.factories, transport: withBuildOf("0.4", process.factories.transport) };
   await world.until(cluster.openHost(2, { ...process, factories }));
   assert.deepEqual(levels(), [1, 1, 1], "no replica runs");
   await cluster.startKv(3);
   await world.run(2_000);
-  assert.deepEqual(levels().slice(0, 2), [1, 1]);
+  assert.deepEqual(levels().slice(0, 2), [4, 4]);
 
-  await world.until(cluster.host(0).level.keep(3));
-  assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, 3);
+  await world.until(cluster.host(0).level.keep(FEATURE_LEVEL));
+  assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, FEATURE_LEVEL);
   await world.until(cluster.host(0).syncPropose(noOpSession(SHARD), PUT));
   await world.run(1_000);
   assert.equal(cluster.host(2).appliedIndex(SHARD), cluster.host(0).appliedIndex(SHARD));

@@ -1,8 +1,6 @@
 /** `status`, `host list`, `op list`, `events` and `plan`: print the state of the deployment as tables or JSON. */
 
-import type { Access } from "../../../shared/access/index.js";
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
-import { HostClient } from "../../../shared/client/index.js";
 import { ageText } from "../../../shared/codec/duration.js";
 import { pick } from "../../../shared/codec/pick.js";
 import { OpError } from "../../../shared/errors.js";
@@ -14,9 +12,6 @@ import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
 import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
 import { showProtection } from "../common/protection.js";
 import { given } from "../common/words.js";
-
-const VERSION_TIMEOUT_MS = 2_000;
-const VERSIONS_AT_ONCE = 16;
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
@@ -94,16 +89,15 @@ export interface HostListFlags {
   readonly machines?: boolean;
 }
 
-export async function showHosts({ output, admin, access }: Call, flags: HostListFlags = {}): Promise<void> {
+export async function showHosts({ output, admin }: Call, flags: HostListFlags = {}): Promise<void> {
   const { hosts, revision } = await admin.detailed.hosts();
-  const shown = await askVersions(hosts, access);
   if (output.json) {
-    const machines = [...byMachine(shown)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
-    output.object({ hosts: shown, revision, ...(flags.machines === true ? { machines } : {}) });
+    const machines = [...byMachine(hosts)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
+    output.object({ hosts, revision, ...(flags.machines === true ? { machines } : {}) });
     return;
   }
   const named = namesOf(hosts);
-  const explained = shown.map((h) => {
+  const explained = hosts.map((h) => {
     return { ...h, why: named([wantedText(h), h.reason].filter((text) => text !== "").join("; ")) };
   });
   if (flags.machines === true) {
@@ -252,41 +246,6 @@ export async function showEvents(
       output.named(e.text),
     ]),
   );
-}
-
-interface HostRow {
-  readonly state: string;
-  readonly apiAddress: string;
-  readonly version: string;
-  readonly featureLevel: number;
-}
-
-/**
- * Asks the hosts for their versions if the masters do not report them. Masters of version 0.1 do not, and they are
- * upgraded after the hosts. Returns the same rows in the same order. A host that does not answer stays without a
- * version.
- */
-async function askVersions<Row extends HostRow>(rows: readonly Row[], access: Access): Promise<Row[]> {
-  const answers = [...rows];
-  const open = answers.entries();
-  const worker = async (): Promise<void> => {
-    for (const [i, row] of open)
-      if (row.version === "" && row.state === "up") answers[i] = await askVersion(row, access);
-  };
-  await Promise.all(Array.from({ length: VERSIONS_AT_ONCE }, worker));
-  return answers;
-}
-
-async function askVersion<Row extends HostRow>(row: Row, access: Access): Promise<Row> {
-  const client = new HostClient(row.apiAddress, access);
-  try {
-    const { version, featureLevel } = await client.info({ timeoutMs: VERSION_TIMEOUT_MS });
-    return { ...row, version, featureLevel };
-  } catch {
-    return row;
-  } finally {
-    client.close();
-  }
 }
 
 export interface PlanFlags {

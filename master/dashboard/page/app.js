@@ -81,7 +81,7 @@ async function refresh() {
       location.replace(`${other}/${location.hash}`);
       return;
     }
-    showTrouble(error, page);
+    showTrouble(error);
   }
   if (!document.hidden) state.timer = setTimeout(refresh, EVERY_MS);
 }
@@ -116,13 +116,13 @@ function showHead({ mode, reason, masters: all, masterId }) {
 }
 
 /** Keeps the old content, and shows its age. */
-function showTrouble(error, page) {
+function showTrouble(error) {
   const age = state.heardAtMs === 0 ? "" : ` What you see is from ${ago(performance.now() - state.heardAtMs)}.`;
   if (error.status === 404 || error.status === 400) {
     show(
       main,
       h("h1", {}, "Not found"),
-      h("p", {}, (error.code === "DL_ERR_INVALID_ARGUMENT" && page.unknown) || error.message),
+      h("p", {}, error.message),
       h("p", {}, h("a", { href: "#/" }, "To the overview")),
     );
     return;

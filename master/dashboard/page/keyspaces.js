@@ -9,7 +9,6 @@ export const keyspacesPage = {
     params.has("name") ? `keyspaces?${new URLSearchParams({ name: params.get("name") })}` : "keyspaces",
   ],
   title: (_where, { keyspace }) => (keyspace === undefined ? "Objects" : `Objects in ${keyspace.name}`),
-  unknown: "The leading master has version 0.2, which knows nothing about the objects of keyspaces.",
   render(_where, { keyspaces, more, keyspace, names }) {
     if (keyspace === undefined) {
       const command = h("code", {}, "drumline keyspace create");
@@ -69,7 +68,7 @@ function verdict({ name, app, shards, shardsReported, problems, isAuto, growth }
   const missing = shards - shardsReported;
   const level = problems.length > 0 ? "warn" : missing > 0 ? "idle" : "ok";
   const sentence = (text) => linked(`${text[0].toUpperCase()}${text.slice(1)}.`, names);
-  const why = "a shard needs a leader on a host of version 0.3 or later";
+  const why = "a shard needs a leader";
   return h(
     "section",
     { class: `verdict ${level}`, "aria-live": "polite", "data-key": "verdict" },

@@ -7,11 +7,10 @@ import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { operateWith, operationCall } from "../../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../../shared/types/ids.js";
-import { supports } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { CutPort, Pin } from "./keyspace-cut.js";
 
-/** Limit of an export that a host writes, and of the wait for each piece of one that it sends. */
+/** Limit of the wait for each piece of an export. */
 const EXPORT_MS = 600_000;
 /** The share of a hold that one call may take. A step has a third, so it can try three replicas. */
 const ATTEMPT_SHARE = 1 / 10;
@@ -21,8 +20,6 @@ export interface Source {
   readonly hostId: HostId;
   /** The description of the export as JSON, then its snapshot. */
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
-  /** Set while the host may be too old for `stream`. It then writes the export to this path of its own machine. */
-  readonly exportTo?: ((exportPath: string) => Promise<Index>) | undefined;
 }
 
 export type PinnedSource = Source & Pin;
@@ -43,11 +40,8 @@ export class BackupHosts {
 
   /** The state that the shard has at the time of the export. Throws if no replica runs. */
   present(shardId: ShardId, avoided: readonly HostId[]): Source {
-    const { hostId, client, exports } = this.#choose(shardId, 0, avoided);
-    const stream = () => this.#stream(exports, shardId, 0);
-    if (supports(this.#view().db, "createCopy")) return { hostId, stream };
-    const exportTo = (exportPath: string) => client.requestSnapshot(shardId, { exportPath }, { timeoutMs: EXPORT_MS });
-    return { hostId, stream, exportTo };
+    const { hostId, exports } = this.#choose(shardId, 0, avoided);
+    return { hostId, stream: () => this.#stream(exports, shardId, 0) };
   }
 
   /** Ends with the backup, and if the host stays silent, because no other backup can run meanwhile. */

@@ -42,25 +42,10 @@ export interface DirectoryRun {
   readonly elsewhere?: (() => Promise<readonly StoredRun[]>) | undefined;
 }
 
-/**
- * `base` has the backups of the deployment. The master collects the exports there, so hosts need no access to it. Only
- * hosts before version 0.3, which cannot send an export, write theirs themselves.
- */
+/** `base` has the backups of the deployment. The master collects the exports there, so hosts need no access to it. */
 export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryRun): BackupTarget {
   const files = createRealFiles();
   const directory = path.join(base, id);
-  /** Another attempt would only leave one more export on a host, or meet that of the first. */
-  const unshared = new Map<ShardId, OpError>();
-  const letHostWrite = async (shardId: ShardId, exportPath: string, exportTo: (to: string) => Promise<Index>) => {
-    const known = unshared.get(shardId);
-    if (known !== undefined) throw known;
-    const index = await exportTo(exportPath);
-    if (await files.exists(exportPath)) return index;
-    const what = `the host has written ${exportPath}, but the master does not see it`;
-    const error = new OpError("DL_ERR_REJECTED", `${what}: hosts before version 0.3 need storage that they share`);
-    unshared.set(shardId, error);
-    throw error;
-  };
   return {
     directory,
     atOnce: 4,
@@ -76,10 +61,8 @@ export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }:
     async save(shardId, source) {
       const exportPath = path.join(directory, exportName(shardId));
       await files.remove(exportPath);
-      const { exportTo } = source;
-      const index = await (exportTo ? letHostWrite(shardId, exportPath, exportTo) : collect(files, exportPath, source));
+      const index = await collect(files, exportPath, source);
       try {
-        // A host that an earlier attempt has given up may still have written its older state.
         const found = await readBack(env, files, exportPath, shardId);
         if (found === index) return index;
         throw new OpError("DL_ERR_REJECTED", `${exportPath} has index ${found}, expected ${index}`);

@@ -21,6 +21,7 @@ type Disguise = (hello: Hello) => Hello;
 
 const asToday: Disguise = (hello) => hello;
 const as01: Disguise = ({ build: _build, ...hello }) => hello;
+const as04: Disguise = (hello) => ({ ...hello, build: { version: "0.4.0", featureLevel: 4, requiredLevel: 0 } });
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 9 } });
 
 const TODAY = `${VERSION}/${FEATURE_LEVEL}`;
@@ -68,8 +69,8 @@ class Masters {
     });
     const master = await this.cluster.world.until(opening);
     this.#masters[number] = master;
-    // A leader of version 0.1 never raises the level.
-    if (disguise === as01) await this.cluster.world.until(master.loop.stop());
+    // The disguise does not reach the loop, which would raise the level as the present version.
+    if (disguise === as01 || disguise === as04) await this.cluster.world.until(master.loop.stop());
   }
 
   crash(number: number): void {
@@ -79,6 +80,18 @@ class Masters {
 
   get(number: number): Master {
     return this.#masters[number] ?? assert.fail(`master ${number} does not run`);
+  }
+
+  /** Raises the level as far as the leader's view of the others allows, as if all hosts were upgraded. */
+  async raise(): Promise<void> {
+    // The last master may be disguised, but would count itself with its true version.
+    while (this.get(0).store.leadership().leaderId === 3) {
+      await this.cluster.world.until(this.get(2).store.stepDown());
+      await this.cluster.world.run(QUIET_MS);
+    }
+    const master = this.get(this.get(0).store.leadership().leaderId - 1);
+    await this.cluster.world.until(raiseFeatureLevel(master.store, master.members(), FEATURE_LEVEL, 0));
+    await this.cluster.world.run(QUIET_MS);
   }
 
   levels(): (number | undefined)[] {
@@ -100,24 +113,37 @@ test("the level rises when the last master runs the new version; then older ones
   assert.deepEqual(masters.levels(), [1, 1], "one that was never heard may be of any version");
   await masters.open(2, as01);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.1/1"]);
+  assert.equal(masters.get(2).store.leadership().leaderId, 0, "one outside the upgrade window is refused at any level");
+  assert.deepEqual(masters.levels(), [1, 1, 1]);
+  masters.crash(2);
+  await masters.open(2, as04);
+  await world.run(QUIET_MS);
+  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.4.0/4"]);
+  await masters.raise();
+  assert.deepEqual(masters.levels(), [4, 4, 4]);
+  masters.crash(2);
+  await masters.open(2, asToday);
+  await world.run(QUIET_MS);
   masters.crash(2);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.levels(), [1, 1, undefined], "a silent one may come back as it was");
+  await masters.raise();
+  assert.deepEqual(masters.levels(), [4, 4, undefined], "a silent one may come back with another version");
   await masters.open(2, asToday);
-  await world.when("all know the new level", () => masters.levels().every((level) => level === 2));
+  await world.run(QUIET_MS);
+  await masters.raise();
+  assert.deepEqual(masters.levels(), Array(3).fill(FEATURE_LEVEL));
   assert.deepEqual(masters.versions(), [TODAY, TODAY, TODAY]);
 
   masters.crash(2);
   const { revision } = masters.get(0).store.view();
-  await masters.open(2, as01);
+  await masters.open(2, as04);
   await world.run(QUIET_MS);
   const old = masters.get(2).store;
   assert.equal(old.leadership().leaderId, 0, "nobody talks to it");
   assert.ok(old.view().revision <= revision);
-  const found = [TODAY, TODAY, "0.1/1"];
+  const found = [TODAY, TODAY, "0.4.0/4"];
   assert.deepEqual(masters.versions(), found, "people see why");
-  assert.deepEqual(masters.levels().slice(0, 2), [2, 2]);
+  assert.deepEqual(masters.levels().slice(0, 2), [FEATURE_LEVEL, FEATURE_LEVEL]);
   masters.crash(2);
   await masters.open(2, asToday);
   await world.when("it is back with the newer version", () => masters.get(2).store.view().revision >= revision);
@@ -127,12 +153,12 @@ test("the level rises when the last master runs the new version; then older ones
 test("an older master that is connected when the level rises receives nothing that follows", async () => {
   const masters = new Masters();
   const { world } = masters.cluster;
-  for (const [number, disguise] of [asToday, asToday, as01].entries()) await masters.open(number, disguise);
+  for (const [number, disguise] of [asToday, asToday, as04].entries()) await masters.open(number, disguise);
   const { store } = masters.get(0);
   await world.run(QUIET_MS);
   if (store.leadership().leaderId === 3) await world.until(masters.get(2).store.stepDown());
   await world.when("the deployment begins", () => masters.get(2).store.view().deploymentId === 7);
-  await world.until(store.propose({ kind: "setFeatureLevel", level: 2 }));
+  await world.until(store.propose({ kind: "setFeatureLevel", level: FEATURE_LEVEL }));
   for (let i = 0; i < 5; i++) await world.until(store.commit({ ...NEWS, text: String(i) }));
   await world.run(QUIET_MS);
   const texts = (number: number) =>

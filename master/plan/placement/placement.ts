@@ -112,7 +112,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (isTaken && !isClearing(ctx, host.hostId, request)) return "already hold a replica or its data";
   if (!host.admitted) return "not admitted";
   if (host.draining) return "draining";
-  if (isTooOld(ctx.view, host.hostId)) return "with a version below the feature level";
+  if (isTooOld(ctx.view, host.hostId)) return "with a version that is too old";
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   if (state === "Isolated") return "unreachable for their peers";
   if (state !== "Up") return state.toLowerCase();

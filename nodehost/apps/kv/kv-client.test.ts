@@ -103,12 +103,11 @@ test("a page is limited by its bytes, and a larger pair gets its own page", asyn
   assert.deepEqual(await keysOf("c"), ["c", false]);
 });
 
-test("a shard of another app, and a host that cannot list keys, are named", async () => {
+test("a shard of another app is named", async () => {
   const other: KvShards = {
     propose: async () => ({ value: 77, data: new Uint8Array(0) }),
     read: async () => Uint8Array.of(0),
   };
   const kv = new KvClient(other, 9);
   await assert.rejects(kv.put("a", "b"), /shard 9 runs another app, expected kv or kv-disk/);
-  await assert.rejects(kv.list(), /cannot list keys/);
 });

@@ -142,7 +142,7 @@ export class KvClient {
 
   /**
    * Returns one page of pairs in byte order of their keys, as of one moment. `next` is the `first` of the next page,
-   * undefined after the last one. DL_ERR_NOT_IMPLEMENTED if the host has version 0.1.
+   * undefined after the last one.
    */
   async list(
     options?: KvListOptions,
@@ -154,11 +154,6 @@ export class KvClient {
     }
     const range = { prefix: keyBytes(prefix), first: inputBytes(first, "first") };
     const answer = decodeKvAnswer(await this.#read({ op: "list", ...range, limit, values: true }, call));
-    if (!answer.found) {
-      throw new OpError("DL_ERR_NOT_IMPLEMENTED", "the host cannot list keys: it is of version 0.1", {
-        outcome: "rejected",
-      });
-    }
     const page = decodeKvPage(answer.bytes);
     const entries = page.pairs.map(({ key, value }) => ({ key, value: value ?? new Uint8Array(0) }));
     return { entries, next: page.more ? after(entries.at(-1)?.key) : undefined };

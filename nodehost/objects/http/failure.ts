@@ -42,7 +42,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   DL_ERR_HEAP_FULL: 507,
 };
 
-const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere", "browsersUnsupported"];
+const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere"];
 
 export function failureOf(thrown: unknown): Failure {
   if (isRefusal(thrown)) {

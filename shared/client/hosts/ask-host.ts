@@ -21,7 +21,8 @@ export interface HostQuestion {
 
 /**
  * The caller must compare the ids in the answer, because another host may have the address by now. A host before
- * version 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED.
+ * version 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED. Its answer
+ * counts although it is outside the upgrade window, or `recover` would take a host that runs for a lost one.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
@@ -54,11 +55,7 @@ export async function askDeployment(address: string, access: Access, signal: Abo
   limit.signal.addEventListener("abort", close);
   try {
     if (signal.aborted) close();
-    const { deploymentId } = await link.call(NODE_HOST_SERVICE.ping, {}, limit);
-    if (deploymentId !== 0) return deploymentId;
-    // A host before 0.4 has it only in its report. Without replicas it may have a default that it will give up.
-    const info = await link.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
-    return info.clusterInfo.length === 0 ? 0 : info.deploymentId;
+    return (await link.call(NODE_HOST_SERVICE.ping, {}, limit)).deploymentId;
   } catch (error) {
     // Other errors can be ignored here, because the next call to this host gets them again.
     if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;

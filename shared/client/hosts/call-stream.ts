@@ -11,6 +11,7 @@ import { MalformedError } from "../../codec/bytes.js";
 import { OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
+import { outsideWindow } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import {
   type AnswerSent,
@@ -46,6 +47,13 @@ import {
 export class BacklogError extends OpError {
   constructor() {
     super("DL_ERR_SYSTEM_BUSY", "more calls wait in this client than it can send within their timeout");
+  }
+}
+
+/** The refusal of a host that is older than the release before. The call was not sent. */
+export class OldHostError extends OpError {
+  constructor(address: string) {
+    super("DL_ERR_VERSION", `${address} ${outsideWindow(undefined)}`);
   }
 }
 
@@ -86,6 +94,7 @@ export class CallStream {
   #open = new Map<number, SingleCall | CallBlock>();
   /** The newest block of each shard, which takes calls until it leaves. */
   readonly #lastBlocks = new Map<ShardId, CallBlock>();
+  /** False for a host before 0.4. It gets no call of objects, because it would ignore the fields that it does not know. */
   #takesBlocks = false;
   readonly #timer: NodeJS.Timeout;
   #outgoing: (SingleCall | CallBlock)[] = [];
@@ -146,24 +155,21 @@ export class CallStream {
     return this.#isEnded;
   }
 
-  /** False for a host before 0.4, which gets each call of an object as a message. */
-  get takesBlocks(): boolean {
-    return this.#takesBlocks;
-  }
-
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
   ask<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
+    if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
     return new Promise((resolve, reject) => {
       const settler = { resolve: (answer: AnswerSent) => resolve(convert(answer)), reject };
       this.#add(singleCall(shardId, question, settler, limit), limit.signal);
     });
   }
 
-  /** Like `ask`, in a block. Needs `takesBlocks`, and a call that `isPackable`. */
+  /** Like `ask`, in a block. Needs a call that `isPackable`. */
   askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const call = new Waiting(content.shardId, content, settler, limit);
     call.bytes = content.args.length;
-    this.#add(call, limit.signal);
+    if (this.#takesBlocks) this.#add(call, limit.signal);
+    else call.reject(new OldHostError(this.#connection.address));
   }
 
   #add(call: Call, signal: AbortSignal | undefined): void {

@@ -8,7 +8,7 @@ import { type BytesInput, inputBytes, inputList } from "../../codec/input-bytes.
 import { OpError } from "../../errors.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
-import { type Index, isSafeUint, type ReplicaId, type ShardId, type Target, type Term } from "../../types/ids.js";
+import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
 import type { Membership } from "../../types/membership.js";
 import type { ReplicaConfig } from "../../types/replica-config.js";
 import type { SessionState } from "../../types/session.js";
@@ -384,13 +384,6 @@ export class HostClient {
     for (const { replicaId: id } of initial) checkUint("replicaId", id);
     const request = {
       ...{ shardId, replicaId, app: app ?? "", initial, join, witness: isWitness },
-      // Hosts of version 0.1 read only these four settings, and take 0 to mean the default.
-      settings: {
-        electionTicks: uintOrNone(settings.electionTicks),
-        heartbeatTicks: uintOrNone(settings.heartbeatTicks),
-        snapshotEntries: uintOrNone(settings.snapshotEntries),
-        compactionOverhead: uintOrNone(settings.compactionOverhead),
-      },
       config: JSON.stringify(settings),
       timeoutMs: options?.timeoutMs ?? 0,
     };
@@ -577,6 +570,3 @@ function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof li
 /**
  * Returns 0 for a missing or invalid value. The host still sees an invalid one in the JSON `config`, and refuses it.
  */
-function uintOrNone(value: number | undefined): number {
-  return isSafeUint(value) ? value : 0;
-}

@@ -4,7 +4,7 @@
  *
  * Invariant: a call that was certainly not sent ends `rejected`.
  */
-import { connectivityState, Metadata } from "@grpc/grpc-js";
+import { Metadata } from "@grpc/grpc-js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { isPackable } from "../../objects/call-block.js";
@@ -19,7 +19,7 @@ import {
   type Method,
   NODE_HOST_SERVICE,
 } from "../../wire/index.js";
-import { CallStream } from "./call-stream.js";
+import { CallStream, OldHostError } from "./call-stream.js";
 import { CONNECT_MS, type Connection } from "./connection.js";
 import { Newest } from "./newest.js";
 import {
@@ -49,9 +49,7 @@ export class HostLink {
   readonly #metadata: Metadata;
   /** Carries proposals and reads. */
   #stream: CallStream | undefined;
-  #opening: Promise<CallStream | undefined> | undefined;
-  /** The host has version 0.1, so each call is a separate gRPC call. */
-  #hasNoStreams = false;
+  #opening: Promise<CallStream> | undefined;
 
   /** `metadata` is sent with every call. */
   constructor(connection: Connection, metadata = new Metadata()) {
@@ -82,36 +80,23 @@ export class HostLink {
       }
     }
     if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
-    return this.#openStream(limit).then(
-      (stream) => stream?.ask(shardId, question, limit, convert) ?? this.#askUnary(question, limit).then(convert),
-    );
+    return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, convert));
   }
 
-  /** Sends the call of an object, packed if the call and the host allow it. Throws DL_ERR_INVALID_ARGUMENT. */
+  /** Sends the call of an object, packed if the call allows it. Throws DL_ERR_INVALID_ARGUMENT. */
   askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const { shardId } = call;
     const stream = this.#stream;
     checkUint("shardId", shardId);
     if (!isPackable(call))
       settleWith(settler, this.askFor(shardId, { objectCall: objectCallOf(call, limit) }, limit, objectReplyOf));
-    else if (stream?.isEnded === false) this.#askOn(stream, call, limit, settler);
+    else if (stream?.isEnded === false) stream.askPacked(call, limit, settler);
     else {
       this.#openStream(limit).then(
-        (opened) => this.#askOn(opened, call, limit, settler),
+        (opened) => opened.askPacked(call, limit, settler),
         (error: unknown) => settler.reject(error),
       );
     }
-  }
-
-  #askOn(stream: CallStream | undefined, call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
-    if (stream === undefined) settler.reject(this.#withoutObjects());
-    else if (stream.takesBlocks) stream.askPacked(call, limit, settler);
-    else settleWith(settler, stream.ask(call.shardId, { objectCall: objectCallOf(call, limit) }, limit, objectReplyOf));
-  }
-
-  /** Calls of objects have no unary gRPC method, so they need a call stream. */
-  #withoutObjects(): OpError {
-    return new OpError("DL_ERR_NOT_IMPLEMENTED", `${this.address} has a version without objects`);
   }
 
   /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
@@ -124,7 +109,7 @@ export class HostLink {
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
     if (read) return { read: await this.call(NODE_HOST_SERVICE.read, read, limit) };
-    throw this.#withoutObjects();
+    throw new OpError("DL_ERR_INTERNAL", "this call needs a call stream", { outcome: "rejected" });
   }
 
   /** Makes a separate gRPC call. */
@@ -221,8 +206,8 @@ export class HostLink {
     this.connection.close();
   }
 
-  /** Undefined if the host has no call streams. All calls of a burst wait for the same attempt to connect. */
-  #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream | undefined> {
+  /** All calls of a burst wait for the same attempt to connect. */
+  #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream> {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
@@ -249,10 +234,9 @@ export class HostLink {
       : new OpError("DL_ERR_UNREACHABLE", this.address, { outcome: "rejected" });
   }
 
-  async #newStream(): Promise<CallStream | undefined> {
+  async #newStream(): Promise<CallStream> {
     const { connection } = this;
     await connection.ready(CONNECT_MS);
-    if (this.#hasNoStreams) return undefined;
     try {
       const stream = await CallStream.open(connection, this.#metadata.clone());
       if (connection.isClosed) stream.close();
@@ -261,13 +245,9 @@ export class HostLink {
     } catch (error) {
       if (!isOpError(error)) throw error;
       // No call has been sent yet.
-      if (error.code !== "DL_ERR_NOT_IMPLEMENTED") throw errorWithOutcome(error, "rejected");
-      this.#hasNoStreams = true;
-      // After the next connect, try a stream again: the host may have been upgraded.
-      connection.client.getChannel().watchConnectivityState(connectivityState.READY, Number.POSITIVE_INFINITY, () => {
-        this.#hasNoStreams = false;
-      });
-      return undefined;
+      throw error.code === "DL_ERR_NOT_IMPLEMENTED"
+        ? new OldHostError(this.address)
+        : errorWithOutcome(error, "rejected");
     }
   }
 }

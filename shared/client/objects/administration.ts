@@ -14,7 +14,7 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { acrossSplits, type KeyedShards, type SendWithId, writePage } from "./import-route.js";
-import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
+import { findFailures, inspectObject, type Links } from "./inspect.js";
 import { pagesOfEach } from "./successors.js";
 import {
   exportShards,
@@ -38,7 +38,10 @@ export interface AdministrationParts extends KeyedShards {
 export class Administration {
   readonly #parts: AdministrationParts;
   readonly #check = new OptionCheck("ObjectClient");
-  readonly #operate: Operate = operateWith((call) => sendOperation(this.#parts.links(), call));
+  readonly #operate: Operate = operateWith((call) => {
+    const { shards, timeoutMs } = this.#parts.links();
+    return shards.callObject(call, { timeoutMs });
+  });
 
   /** @internal */
   constructor(parts: AdministrationParts) {

@@ -104,20 +104,10 @@ test("a named command is recognized for five minutes, however far its shard is a
   }
 });
 
-test("the refusals of version 0.2 tell the time, and other errors do not", () => {
+test("a refusal for the deadline tells the time, and other errors do not", () => {
   const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
-  const far = "the latest time of the call is 700 s away, at most 300 s";
-  assert.equal(
-    timeOfRefusal(errorFromWire({ code: "DL_ERR_CALL_EXPIRED", detail: "a.b, call 3: 25 ms late" }), id),
-    NOON + 25,
-  );
-  assert.equal(timeOfRefusal(errorFromWire({ code: "DL_ERR_INVALID_ARGUMENT", detail: far }), id), NOON - 700_000);
-  assert.equal(
-    timeOfRefusal(errorFromWire({ code: "DL_ERR_CALL_EXPIRED", detail: "a.b: its answer was confirmed" }), id),
-    undefined,
-  );
-  assert.equal(
-    timeOfRefusal(errorFromWire({ code: "DL_ERR_COMMAND_FAILED", detail: "a.b: 25 ms late" }), id),
-    undefined,
-  );
+  const timeOf = (sent: Parameters<typeof errorFromWire>[0]) => timeOfRefusal(errorFromWire(sent), id);
+  assert.equal(timeOf({ code: "DL_ERR_CALL_EXPIRED", reason: "deadline", lateMs: 25 }), NOON + 25);
+  assert.equal(timeOf({ code: "DL_ERR_INVALID_ARGUMENT", reason: "deadline", lateMs: -700_000 }), NOON - 700_000);
+  assert.equal(timeOf({ code: "DL_ERR_CALL_EXPIRED", reason: "other", detail: "a.b: 25 ms late" }), undefined);
 });

@@ -35,10 +35,10 @@ import { finders, follower } from "./data-calls.js";
 import { isListed } from "./exists.js";
 import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
-import { type Links, sendOperation } from "./inspect.js";
+import type { Links } from "./inspect.js";
 import type { ObjectClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
-import { explain, followerAs, Route, routeAs, routeFor } from "./route.js";
+import { Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
 import { askEach, pagesOfEach, type Successors } from "./successors.js";
 
@@ -86,9 +86,6 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
     return await operateWith((call) => shards.callObject(call, limit))(shardId, "caller", []);
   } catch (error) {
     if (!isOpError(error)) throw error;
-    if (error.reason === "unknownOperation") {
-      throw new OpError("DL_ERR_VERSION", "with certificates, idempotencyKey needs hosts of version 0.3 or later");
-    }
     // The command itself was not sent.
     throw copyError(error, { outcome: "rejected" });
   }
@@ -156,7 +153,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     const { signal, timeoutMs, caller } = checked;
     const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
     return handleOf(nameOf(type), key, {
-      call: (message) => this.#callWith(route, message, checked).catch(explain),
+      call: (message) => this.#callWith(route, message, checked),
       watch: (of, query, left) =>
         this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, { route, timeoutMs }),
     });
@@ -241,10 +238,8 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
     const caller = callerIn(options);
     const shardOf = (of: string) => this.#shardOf(of);
-    const transport =
-      caller === undefined
-        ? follower(this.#route, shardOf)
-        : followerAs(routeFor(caller, this.#shards, this.#timeoutMs), shardOf);
+    const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
+    const transport = follower(route, shardOf);
     const rows = followIn(transport, followed, positionOf(options, ["caller"]), { hasEnded: () => this.#isClosed });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
@@ -317,9 +312,9 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     try {
       yield* route.watch(await this.#shardOf(key), query, signal, timeoutMs);
     } catch (error) {
-      if (!this.#isClosed) explain(error);
+      if (!this.#isClosed) throw error;
     }
   }
 
-  readonly #operate: Operate = operateWith((call) => sendOperation(this.#links, call));
+  readonly #operate: Operate = operateWith((call) => this.#shards.callObject(call, { timeoutMs: this.#timeoutMs }));
 }

@@ -1,8 +1,7 @@
 /** An operator's view of objects: one object as it is stored, and the runs that have failed. */
-import { errorText, hasReason, isOpError, OpError } from "../../errors.js";
+import { errorText } from "../../errors.js";
 import {
   type EncodedFailure,
-  type FailingPage,
   type FailureReport,
   type ObjectFailure,
   type ObjectInspection,
@@ -26,25 +25,6 @@ export interface Links {
   readonly registry: Pick<ShardRegistry, "addressesOf">;
   readonly shards: Caller & { host(address: string): Caller };
   readonly timeoutMs: number;
-}
-
-/** Sends an operation to its shard. If the host that answers is too old for it, the other replicas are asked. */
-export async function sendOperation({ registry, shards, timeoutMs }: Links, call: ObjectCall): Promise<ObjectAnswer> {
-  try {
-    return await shards.callObject(call, { timeoutMs });
-  } catch (error) {
-    if (!hasReason(error, "unknownOperation")) throw error;
-  }
-  const what = `the hosts of shard ${call.shardId} have version 0.2, and this needs version 0.3`;
-  let failure: unknown = new OpError("DL_ERR_VERSION", what);
-  for (const address of registry.addressesOf(call.shardId)) {
-    try {
-      return await shards.host(address).callObject(call, { timeoutMs });
-    } catch (error) {
-      if (!hasReason(error, "unknownOperation")) failure = error;
-    }
-  }
-  throw failure;
 }
 
 /** Reads one object of a shard. */
@@ -77,7 +57,7 @@ export async function findFailures(
 ): Promise<FailureReport> {
   const addresses = [...new Set(shardIds.flatMap((shardId) => links.registry.addressesOf(shardId)))];
   const pagesOf = (shardId: ShardId) =>
-    askEach(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => failingOf(operate, asked, selection));
+    askEach(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => operate(asked, "failing", selection));
   const [pages, lists] = await Promise.all([
     Promise.allSettled(shardIds.map(pagesOf)),
     Promise.allSettled(addresses.map((address) => recentOf(links, address, shardIds))),
@@ -115,36 +95,13 @@ export async function findFailures(
   };
 }
 
-async function failingOf(operate: Operate, shardId: ShardId, selection: TaskSelection): Promise<FailingPage> {
-  try {
-    return await operate(shardId, "failing", selection);
-  } catch (error) {
-    if (!isOpError(error) || error.code !== "DL_ERR_VERSION") throw error;
-  }
-  // Hosts of version 0.2 tell the id of an error, but neither its text nor the arguments.
-  const status = await operate(shardId, "status", undefined);
-  const failing = status.failing
-    .filter((task) => isSelected(task, selection))
-    .map((task): EncodedFailure => ({ kind: task.name === "alarm" ? "alarm" : "message", shardId, ...task }));
-  const isAll = Object.values(selection).every((value) => value === undefined);
-  return { count: isAll ? status.failingCount : failing.length, failing };
-}
-
 async function recentOf(
   { shards, timeoutMs }: Links,
   address: string,
   shardIds: readonly ShardId[],
 ): Promise<readonly EncodedFailure[]> {
-  try {
-    const call = operationCall(shardIds[0] ?? 0, "failedCalls", { shardIds });
-    return decodeValue((await shards.host(address).callObject(call, { timeoutMs })).value) as EncodedFailure[];
-  } catch (error) {
-    // A host of this version answers also without a replica of the shard.
-    const isOld = hasReason(error, "unknownOperation") || (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND");
-    throw isOld
-      ? new OpError("DL_ERR_VERSION", "it has version 0.2, which writes failed calls only to its log")
-      : error;
-  }
+  const call = operationCall(shardIds[0] ?? 0, "failedCalls", { shardIds });
+  return decodeValue((await shards.host(address).callObject(call, { timeoutMs })).value) as EncodedFailure[];
 }
 
 function isSelected(run: Pick<ObjectFailure, "type" | "key" | "name">, { type, key, name }: TaskSelection): boolean {

@@ -4,18 +4,15 @@ import { copyFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { open } from "../../../deploy/server/index.js";
 import * as today from "../../../nodehost/objects.js";
-import { oldBuild } from "../../../test/compat/old-build.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { pageOf, RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { LIMITS } from "../../limits.js";
 import { BROWSER_MARK } from "../../objects/port.js";
-import { decodeValue, encodeValue } from "../../objects/value.js";
+import { encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
-import { explain, routeAs, routeFor } from "./route.js";
 
-const NO_ARGUMENTS = encodeValue([], "arguments");
 const ANSWER_BYTES = 60_000;
 
 function defineRoom({ defineObject }: typeof today) {
@@ -93,43 +90,6 @@ test("only the roles web and admin may name callers, and that opens no operation
   assert.equal(await own.object(Room, "a").count(), 0);
 });
 
-test("a host of version 0.2 runs no call of a page", async (t) => {
-  const old = await oldBuild("d0943532");
-  const [{ NodeHost }, objects] = [await old.library(), await old.objects()];
-  const app = objects.objectApp("rooms", [defineRoom(objects)]);
-  const host = await NodeHost.open({
-    raftAddress: "127.0.0.1:0",
-    apiAddress: "127.0.0.1:0",
-    dataDir: await tempDir(),
-    rttMs: 10,
-  });
-  t.after(() => host.close());
-  objects.objectCalls(host, { commandLimitMs: 0 });
-  await host.startApp(new Map([[1, host.raftAddress]]), false, app, { shardId: 1, replicaId: 1 });
-  const shards = new ShardClient(async () => [host.apiAddress]);
-  t.after(() => shards.close());
-  const limit = { timeoutMs: HANG_MS, signal: new AbortController().signal };
-  const call = { shardId: 1, type: "room", key: "a", name: "add", args: NO_ARGUMENTS };
-  const idOf = (number: number) => ({ client: "c", number, latestMs: Date.now() + 280_000, confirmed: 0 });
-  const add = async (number: number) =>
-    decodeValue((await shards.callObject({ ...call, id: idOf(number) }, limit)).value);
-  assert.equal(await add(1), 1);
-
-  const route = routeAs("ann", { shards, timeoutMs: HANG_MS, shardOf: async () => 1 });
-  const refused = { code: "DL_ERR_VERSION", outcome: "rejected" };
-  await assert.rejects(route.call(call, idOf(2), limit), refused);
-  await assert.rejects(
-    route
-      .watch({ ...call, name: "me" }, limit.signal)
-      [Symbol.asyncIterator]()
-      .next(),
-    refused,
-  );
-  await assert.rejects(route.page({ type: "room", key: "a", collection: "rows", after: 0 }, limit.signal), refused);
-  await assert.rejects(routeFor("ann", shards, HANG_MS).send(1, call, idOf(2), limit).catch(explain), refused);
-  assert.equal(await add(3), 2);
-});
-
 function defineCart({ defineObject, collection }: typeof today) {
   return defineObject("cart", {
     initial: () => ({}),
@@ -191,26 +151,6 @@ test("exists knows of stored objects only, and is authorized like keys", async (
   }
   await assert.rejects(drumline.exists(Closed, "a"), { code: "DL_ERR_NOT_AUTHORIZED", message: /refuses keys of ""/ });
   await assert.rejects(drumline.exists("kart", "a"), /there is no object "kart"/);
-});
-
-test("hosts of version 0.3 answer exists, and hold a call in a user's name to the rules for pages", async (t) => {
-  const old = await oldBuild("ef507d80");
-  const objects = [defineCart(await old.objects())];
-  const hosts = await (await old.server()).open({ objects, data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
-  t.after(() => hosts.close());
-  const drumline = await today.connect(hosts.addresses.api, { timeoutMs: HANG_MS });
-  const { url } = await attached(t, drumline, { types: [Cart] });
-  const cart = drumline.object(Cart, "ann", { caller: "ann" });
-  const onPage = pageOf(t, url, "ann").follow("cart", "ann", "items");
-  for (const item of ["tea", "jam"]) {
-    await cart.add(item);
-    assert.equal((await onPage.next()).value.value, `${item} of ann`);
-  }
-  assert.equal((await cart.watch("size").next()).value, 2);
-  assert.equal((await drumline.follow(Cart, "ann", "items", { caller: "ann" }).next()).value.value, "tea of ann");
-  await assert.rejects(cart.empty(), /without schemas/);
-  await assert.rejects(drumline.object(Cart, "ann", { caller: "eve" }).size(), { code: "DL_ERR_NOT_AUTHORIZED" });
-  assert.deepEqual([await drumline.exists(Cart, "ann"), await drumline.exists(Cart, "bob")], [true, false]);
 });
 
 test("a page that never confirms its answers is refused, and other users are not", async (t) => {

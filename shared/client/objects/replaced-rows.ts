@@ -1,6 +1,5 @@
 /** Finds the collections that an import with `replace` would leave without rows. */
-import { hasReason } from "../../errors.js";
-import type { CollectionSizes, EncodedRecord, Operate } from "../../objects/operations.js";
+import type { EncodedRecord, Operate } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
@@ -18,15 +17,7 @@ export async function lostRows(
 ): Promise<(string | undefined)[]> {
   const { operate, operateOnce = operate } = operators;
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
-  const sizes = await operateOnce(shardId, "sizes", { objects }).catch(async (error: unknown) => {
-    if (!hasReason(error, "unknownOperation")) throw error;
-    const found: CollectionSizes[] = [];
-    for (const object of objects) {
-      const { collections = {} } = await operate(shardId, "inspect", object);
-      found.push(Object.entries(collections).map(([name, { size }]) => [name, size]));
-    }
-    return found;
-  });
+  const sizes = await operateOnce(shardId, "sizes", { objects });
   return replacements.map(({ record, covered }, at) => {
     const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !covered.includes(name));
     if (lost.length === 0) return undefined;

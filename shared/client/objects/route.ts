@@ -1,9 +1,3 @@
-/**
- * Sends the calls and watches of objects to their shards: those of a program (connect.ts), of the HTTP gateway, and of
- * the browsers that a web server serves. They differ only in the `Sender`.
- */
-import { isOpError, OpError } from "../../errors.js";
-import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import { BROWSER_MARK, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
@@ -128,35 +122,12 @@ export interface BrowserLinks {
 export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
   const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK });
   return {
-    call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit).catch(explain),
-    ...followerAs(route, shardOf),
+    call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit),
+    ...follower(route, shardOf),
   };
 }
 
-/** The route of `object(type, key, { caller })`. Give its errors to `explain`. */
+/** The route of `object(type, key, { caller })`. */
 export function routeFor(caller: string, shards: Shards, timeoutMs: number): Route {
   return new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK, isFromServer: true });
-}
-
-/** Like `follower`, for a route that names a user. */
-export function followerAs(route: Route, shardOf: BrowserLinks["shardOf"]): FollowTransport {
-  const { page, watch } = follower(route, shardOf);
-  return {
-    page: (request, signal) => page(request, signal).catch(explain),
-    async *watch(query, signal) {
-      try {
-        yield* watch(query, signal);
-      } catch (error) {
-        explain(error);
-      }
-    },
-  };
-}
-
-/** Throws the error of a call in the name of a user, with the true reason if the host is too old for that. */
-export function explain(error: unknown): never {
-  if (!isOpError(error) || error.reason !== "browsersUnsupported") throw error;
-  throw new OpError("DL_ERR_VERSION", "pages and the option caller need hosts of version 0.3 or later", {
-    outcome: error.outcome,
-  });
 }

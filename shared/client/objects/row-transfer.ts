@@ -237,7 +237,7 @@ export class RowImport {
     return rows;
   }
 
-  /** A host of version 0.2 would ignore the rows in a record, but refuses this call. */
+  /** Asks the shard whether its definition has the collection, and whether it can store the rows otherwise. */
   async #acceptance({ shardId, type }: Target, collection: string): Promise<Acceptance> {
     const kind = `${shardId} ${type} ${collection}`;
     const known = this.#acceptances.get(kind);

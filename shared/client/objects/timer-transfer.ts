@@ -87,11 +87,9 @@ export class TimerImport {
     let bytes = Number.POSITIVE_INFINITY;
     for (const timer of timers) {
       if (names.size === names.add(timer.name).size) throw invalid(`timer "${timer.name}" of ${what} occurs twice`);
-      // A host of version 0.2 would ignore the timers in a record, but refuses this call. One of 0.3 would store a Date
-      // in the bytes of the arguments unread, but refuses it in a field of the call.
-      const dated = holdsDate(timer.args) ? { decoded: decodeValue(timer.args) } : undefined;
-      const kind = `${shardId} ${record.type} ${dated !== undefined} ${timer.version} ${timer.command}`;
-      const check = { type: record.type, timers: [timer], ...dated };
+      // One timer of each kind is checked before its object is written.
+      const kind = `${shardId} ${record.type} ${holdsDate(timer.args)} ${timer.version} ${timer.command}`;
+      const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
       if (bytes >= PAGE.bytes) {

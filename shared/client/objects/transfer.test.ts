@@ -7,7 +7,7 @@ import { collection, defineObject, type ObjectDefinition } from "../../../nodeho
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { invalidBecause, isOpError } from "../../errors.js";
+import { isOpError } from "../../errors.js";
 import type { ObjectRecord, Operate } from "../../objects/operations.js";
 import { Fingerprints } from "./fingerprints.js";
 import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
@@ -35,16 +35,13 @@ const rowsOf = (key: string, ...rows: [number | string, unknown][]) => {
   return { type: "room", key, collection: "messages", rows: rows.map(([at, value]) => ({ key: at, value })) };
 };
 
-/** With `isOld` the shard answers as a host of 0.3 does. */
-function open(definition: ObjectDefinition = Room, isOld = false) {
+function open(definition: ObjectDefinition = Room) {
   const shards = new ObjectShards([definition]);
   const warnings: string[] = [];
   let last: Promise<unknown> = Promise.resolve();
   // Virtual time runs for one call at a time.
   const operate: Operate = (shardId, name, argument) => {
-    if (isOld && name === "sizes") return Promise.reject(invalidBecause("unknownOperation", name));
-    const known = isOld && name === "stage" ? Object.assign({}, argument, { isRetired: undefined }) : argument;
-    const result = last.then(() => shards.operate(shardId, name, known));
+    const result = last.then(() => shards.operate(shardId, name, argument));
     last = result.catch(() => {});
     return result;
   };
@@ -91,20 +88,18 @@ test("an export that has lost, gained or moved a line is refused, and the object
   }
 });
 
-for (const isOld of [false, true]) {
-  test(`replacing rows by none warns, also in a dry run, on a host of ${isOld ? "0.3" : "today"}`, async () => {
-    const { shards, load, warnings } = open(Room, isOld);
-    await load([rowsOf("a", [1, 1], [2, 2]), room("a"), room("b")]);
-    await load([room("a")], {});
-    await load([room("b"), room("a", { separateRows: { messages: 0 } })], { replace: true, dryRun: true });
-    assert.deepEqual(warnings, []);
-    await load([room("b"), room("a")], { replace: true, dryRun: true });
-    assert.equal(await shards.call("a", "size"), 2);
-    await load([room("b"), room("a")]);
-    const text = 'record 2: replacing room "a" deletes its 2 rows of messages, because the import has none for them';
-    assert.deepEqual([warnings, await shards.call("a", "size")], [[text, text], 0]);
-  });
-}
+test("replacing rows by none warns, also in a dry run", async () => {
+  const { shards, load, warnings } = open();
+  await load([rowsOf("a", [1, 1], [2, 2]), room("a"), room("b")]);
+  await load([room("a")], {});
+  await load([room("b"), room("a", { separateRows: { messages: 0 } })], { replace: true, dryRun: true });
+  assert.deepEqual(warnings, []);
+  await load([room("b"), room("a")], { replace: true, dryRun: true });
+  assert.equal(await shards.call("a", "size"), 2);
+  await load([room("b"), room("a")]);
+  const text = 'record 2: replacing room "a" deletes its 2 rows of messages, because the import has none for them';
+  assert.deepEqual([warnings, await shards.call("a", "size")], [[text, text], 0]);
+});
 
 test("rows after their object are named, and a source that is read once has not emptied it by then", async () => {
   const { shards, load } = open();
@@ -184,9 +179,6 @@ test("an export with a retired collection is read, and an unknown name without l
   await assert.rejects(load([{ ...rowsOf("c", [1, 1]), collection: "mesages" }, room("c")]), /no collection "mesages"/);
   const unnamed = { collections: { "": { last: 1, rows: [{ key: 1, value: 1 }] } } };
   await assert.rejects(load([room("c", unnamed)]), /no collection ""/);
-  const old = open(Later, true);
-  assert.equal((await old.load(records.slice(0, 1))).imported, 1);
-  await assert.rejects(old.load(records), /record 2: room has no collection "old"/);
 });
 
 test("rows in records of their own cost no more entries than rows inside their objects", async () => {

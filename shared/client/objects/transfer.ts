@@ -1,8 +1,7 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
 import { invalid } from "../../codec/arguments.js";
-import { refusesUntypedRecord } from "../../codec/older-peers.js";
-import { copyError, detailOf, hasReason, isOpError, OpError } from "../../errors.js";
+import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { checkState, TIME_MAX_MS } from "../../objects/define.js";
 import {
@@ -154,8 +153,6 @@ class Pass {
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
-  /** Shards whose host lacks `checkImport`. */
-  readonly #older = new Set<ShardId>();
   /** Objects that lose rows. They are written last, because their rows may still come, which fails the import. */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #looksForLosses: boolean;
@@ -268,31 +265,11 @@ class Pass {
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
     try {
-      if (this.#older.has(shardId)) await this.#askOlderShard(shardId, records);
-      else await operateOnce(shardId, "checkImport", { records, replace: false });
+      await operateOnce(shardId, "checkImport", { records, replace: false });
     } catch (error) {
-      if (hasReason(error, "unknownOperation") && !this.#older.has(shardId)) {
-        this.#older.add(shardId);
-        return await this.#askShard(shardId, records);
-      }
       // Whatever became of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
     }
-  }
-
-  /**
-   * Hosts before 0.4 have no dry run. But they check the records of a page in order before they write any, so a page
-   * that ends with a wrong record checks those before it.
-   */
-  async #askOlderShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
-    const last = { type: "", key: records[0]?.key === "" ? "last" : "", state: encodeValue({}, "state") };
-    try {
-      await this.#parts.write(shardId, [...records, last]);
-    } catch (error) {
-      if (isOpError(error) && refusesUntypedRecord(detailOf(error), last.key)) return;
-      throw error;
-    }
-    throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has accepted an object without a type`);
   }
 
   /**

@@ -11,7 +11,7 @@ import { backoffMs } from "../../codec/backoff.js";
 import { isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
-import { BacklogError } from "../hosts/call-stream.js";
+import { BacklogError, OldHostError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-order.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
@@ -105,7 +105,7 @@ export class Attempts<T> implements Settler<T> {
   #busyRounds = 0;
   /** Attempts that ended in this client's queue. */
   #backlogs = 0;
-  /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access. */
+  /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access or is too old. */
   #isBusy = false;
   #isDenied = false;
   /** Hosts that were not reached in this round. */
@@ -224,7 +224,7 @@ export class Attempts<T> implements Settler<T> {
     if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
   }
 
-  /** False if no host can forward the call. Each round takes another one, because it may be cut off, too, or old. */
+  /** False if no host can forward the call. Each round takes another one, because it may be cut off, too. */
   #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
     const attempt = this.#attempt;
     if (attempt.forward === undefined) return false;
@@ -281,7 +281,7 @@ export class Attempts<T> implements Settler<T> {
     }
     // An error of a replica of the shard says more than an error of a host without a replica.
     if (this.#last === undefined || isOfShard(error) || !isOfShard(this.#last)) this.#last = error;
-    this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED";
+    this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
     return true;
   }

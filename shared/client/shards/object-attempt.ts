@@ -2,7 +2,7 @@
  * How a ShardClient tries the call of an object. It also retries after unknown outcomes, because a command with an id is
  * applied once. A class, so that a call which its first host answers makes no closure.
  */
-import type { OpError } from "../../errors.js";
+import { hasReason, isOpError, type OpError } from "../../errors.js";
 import { BROWSER_MARK, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import type { HostClient } from "../hosts/host-client.js";
@@ -10,7 +10,6 @@ import type { KnownLeader, ObjectReply, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { type Attempt, SAFE_ATTEMPT_MS } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
-import { UnknownName } from "./unknown-name.js";
 
 /** A client's knowledge of the shards of objects. */
 export interface ObjectShards {
@@ -25,7 +24,9 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** Undefined until an attempt fails. */
-  #failures: { readonly silent: SilentHosts; readonly name: UnknownName } | undefined;
+  #silent: SilentHosts | undefined;
+  /** The refusal of a host that lacks the type or method, because a rolling deployment has not reached it. */
+  #deploying: unknown;
 
   constructor(shards: ObjectShards, call: ObjectCall, signal: AbortSignal | undefined) {
     this.#shards = shards;
@@ -56,26 +57,28 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   }
 
   onError(address: string, error: unknown): void {
-    this.#failures ??= { silent: new SilentHosts(), name: new UnknownName() };
-    this.#failures.silent.note(address, error);
-    this.#failures.name.note(address, error);
+    this.#silent ??= new SilentHosts();
+    this.#silent.note(address, error);
+    if (hasReason(error, "deploying")) this.#deploying = error;
   }
 
   explain(error: unknown): unknown {
-    return this.#failures?.silent.explain(this.#failures.name.explain(error)) ?? error;
+    // The hosts that have the method can only say that they do not lead.
+    const isFollower = isOpError(error) && error.code === "DL_ERR_NOT_LEADER";
+    return this.#silent?.explain(isFollower ? (this.#deploying ?? error) : error) ?? error;
   }
 
   allows(address: string): boolean {
-    return this.#failures?.silent.allows(address) ?? true;
+    return this.#silent?.allows(address) ?? true;
   }
 
   needsCheck(address: string): boolean {
-    return this.#failures?.silent.needsCheck(address) ?? false;
+    return this.#silent?.needsCheck(address) ?? false;
   }
 
   again(error: OpError): boolean {
     // A call is canceled only if its caller or this client gives up.
     if (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") return true;
-    return canRetryOnAnotherHost(error) || this.#failures?.name.doubts(error) === true;
+    return canRetryOnAnotherHost(error);
   }
 }

@@ -1,11 +1,13 @@
 /** ShardSession with scripted answers, and ShardClient with and without a session on scripted hosts. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../../nodehost/grpc/grpc-service.js";
+import { addFakeHost } from "../../../test/kit/fake-host.js";
 import { type ErrorCode, OpError, type Outcome } from "../../errors.js";
 import type { SessionState } from "../../types/session.js";
-import { type Handlers, NODE_HOST_SERVICE, serve } from "../../wire/index.js";
+import type { Handlers, NODE_HOST_SERVICE } from "../../wire/index.js";
 import type { ProposeAnswer } from "../hosts/host-client.js";
 import { ShardClient } from "./shard-client.js";
 import { type SessionCalls, ShardSession } from "./shard-session.js";
@@ -133,10 +135,7 @@ async function scriptedHost(t: TestContext, ...lines: (OpError | number)[]): Pro
   };
   const unused = new Proxy(handlers, { get: (target, name) => Reflect.get(target, name) ?? (async () => ({})) });
   const server = new Server();
-  server.addService(
-    NODE_HOST_SERVICE,
-    serve(NODE_HOST_SERVICE, unused as Handlers<typeof NODE_HOST_SERVICE>, () => {}),
-  );
+  addFakeHost(server, unused as Handlers<typeof NODE_HOST_SERVICE>);
   const address = await bindServer(server, "127.0.0.1:0");
   t.after(() => closeServer(server));
   return { address, seen };
