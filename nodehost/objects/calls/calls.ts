@@ -7,7 +7,8 @@
  *   #queries   are answered here (reads.ts), after one read point
  *
  * Invariants: each call ends exactly once, by `answer`, `fail` or `lookUp` of its batch, and no call waits for another
- * call of the batch. A call that need not wait costs no promise of its own.
+ * call of the batch. A call that need not wait costs no promise of its own. What waits has a method of its
+ * own, because V8 allocates the variables of a closure even if its branch is not taken.
  */
 import { defined } from "../../../shared/assert.js";
 import { OpError } from "../../../shared/errors.js";
@@ -25,7 +26,7 @@ import {
 import type { CallOptions } from "../../api/call-options.js";
 import { type Operated, runOperation, workOfOperation } from "../admin/shard-operations.js";
 import type { Arrival, Executor, MethodCall } from "../run/executor.js";
-import { refusalOf, verdictOf } from "../run/gate.js";
+import { refusalOf, verdictOf, type Work } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
@@ -117,15 +118,18 @@ export class Calls {
     if (verdict === "runs") {
       if (callsObjects) this.#admitAll(batch, options, operation !== undefined);
       else settle(batch, 0, runOperation(this.#parts.operated, operation, options));
-    } else if (verdict === "waits") {
-      this.#parts.splitCalls.wait(work, options, batch.calls.length).then(
-        (left) => this.#enter(batch, left),
-        (error: unknown) => failBatch(batch, error),
-      );
-    } else if (verdict === "forwarded") {
+    } else if (verdict === "waits") this.#enterLater(work, batch, options);
+    else if (verdict === "forwarded") {
       for (const [position, call] of batch.calls.entries())
         settle(batch, position, this.#forward(call, options, operation !== undefined));
     } else failBatch(batch, refusalOf(this.#replica));
+  }
+
+  #enterLater(work: Work, batch: Batch, options: CallOptions): void {
+    this.#parts.splitCalls.wait(work, options, batch.calls.length).then(
+      (left) => this.#enter(batch, left),
+      (error: unknown) => failBatch(batch, error),
+    );
   }
 
   async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {

@@ -63,21 +63,27 @@ export class Reads {
     await this.#replica.readPoint(options);
     const ended = object && this.#parts.expiry.wait(work, object, options);
     if (ended !== undefined) await ended;
-    return options.lookUp === undefined ? this.#now(work, read) : options.lookUp(() => this.#now(work, read));
+    const find = (): T => {
+      this.#checkReadable(work);
+      return this.#sound(read(this.#replica.machine));
+    };
+    return options.lookUp === undefined ? find() : options.lookUp(find);
   }
 
   /** Runs a query that has had its read point. */
   answer(query: Admitted, arrivedMs: number): ObjectAnswer {
-    return this.#now("query", () => this.#query("query", query, arrivedMs));
+    this.#checkReadable("query");
+    return this.#sound(this.#query("query", query, arrivedMs));
   }
 
-  #now<T>(work: Work, read: (machine: ShardMachine) => T): T {
-    const { machine } = this.#replica;
+  #checkReadable(work: Work): void {
     this.#replica.checkReadable();
-    checkStillRuns(work, machine);
-    const answer = read(machine);
-    // The application may have caught the error of a damaged row.
-    machine.checkSound();
+    checkStillRuns(work, this.#replica.machine);
+  }
+
+  /** The application may have caught the error of a damaged row. */
+  #sound<T>(answer: T): T {
+    this.#replica.machine.checkSound();
     return answer;
   }
 
