@@ -139,7 +139,9 @@ function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: numb
   const chosen: ReplicaPlace[] = [];
   const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    chosen.push(placesFor(view, spec, seed + at).reduce((best, place) => (load(place) < load(best) ? place : best)));
+    // No absent hosts: a copy is loaded into one replica, and is not complete before it has all its voters.
+    const places = placesFor(view, spec, seed + at, false);
+    chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
   }
   return chosen;

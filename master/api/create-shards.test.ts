@@ -1,10 +1,15 @@
 /** Tests requests for new shards that arrive before the masters can place them. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { World } from "../../test/planner/planner-world.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { TIMING, World } from "../../test/planner/planner-world.js";
 import type { Master } from "../loop/index.js";
+import type { Leading } from "../views/leading.js";
+import { restoreCopy } from "./copies.js";
 import { createShards } from "./create-shards.js";
+import type { OrderContext } from "./host-orders.js";
 
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
@@ -37,4 +42,16 @@ test("a name made of digits is refused, because it looks like an id", async () =
   world.run(120_000);
   await assert.rejects(create(world, { name: "1" }), { code: "DL_ERR_INVALID_ARGUMENT", message: /digits alone/ });
   assert.equal((await create(world, { name: "1a" })).plan.length, 1);
+});
+
+test("three hosts of which one is dead take a new shard, but no copy from a backup", async () => {
+  const world = World.ready(3);
+  world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
+  world.kill(1);
+  world.run(TIMING.disconnectedMs);
+  assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
+  const context = { env: createRealEnv(), view: world.view() } as OrderContext;
+  const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
+  const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
+  await assert.rejects(restoreCopy(context, {} as Leading, SETTINGS, request), /2 of 3 voters placed/);
 });

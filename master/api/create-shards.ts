@@ -233,12 +233,17 @@ function keyOf(key: string, n: number, count: number): string {
 }
 
 /** Rejects with DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or DL_ERR_NOT_PLACEABLE. */
-export function placesFor(view: PlanView, spec: ShardSpec, seed: number): readonly ReplicaPlace[] {
+export function placesFor(
+  view: PlanView,
+  spec: ShardSpec,
+  seed: number,
+  acceptsAbsent = true,
+): readonly ReplicaPlace[] {
   const apps = new Set([...view.db.hosts.values()].filter((h) => !h.removed).flatMap((h) => h.apps));
   if (apps.size > 0 && !apps.has(spec.app)) {
     throw new OpError("DL_ERR_APP_UNKNOWN", `${spec.app}, the hosts have ${[...apps].sort().join(", ")}`);
   }
-  const placement = placeNewShard(view, spec, seed);
+  const placement = placeNewShard(view, spec, seed, acceptsAbsent);
   if ("places" in placement) return placement.places;
   const { mode, isNew } = view.detector;
   if (mode === "warming" || isNew) throw new OpError("DL_ERR_WARMING_UP", placement.reason);

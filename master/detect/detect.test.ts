@@ -238,7 +238,7 @@ test("D5, D6: no plan before warm-up; 90 % of hosts and shards; the cap ends it"
   assert.equal(reinstalled.mode, "normal", "nobody waits for a host at whose address another one reports");
 
   const capped = new Bench(5);
-  capped.silent.add("h1");
+  capped.silent.add("h1").add("h2");
   capped.detector.onLeadership(true, 0);
   capped.run(T.warmUpCapMs - STEP);
   assert.equal(capped.mode, "warming");
@@ -281,6 +281,24 @@ test("D5: the warm-up ends early when all hosts have reported to this leader, an
   b.detector.onLeadership(false, b.nowMs);
   b.detector.onLeadership(true, b.nowMs);
   assert.equal(modeOf(b), "warming", "this leadership has not looked at the shards yet");
+});
+
+test("D5: the warm-up waits `suspectMs` for one silent machine, and as long as it can for two, or for one of two", () => {
+  const warmUpMs = (machines: number, hostsEach: number, silentHosts: number, knowsHosts = true): number => {
+    const b = new Bench(machines * hostsEach, (hostId) => `m${Math.ceil(Number(hostId.slice(1)) / hostsEach)}`);
+    for (const hostId of b.hosts.slice(0, silentHosts)) b.silent.add(hostId);
+    b.detector.onLeadership(true, 0);
+    b.detector.onCoverage(10, 10, knowsHosts);
+    while (b.mode === "warming") b.run(STEP);
+    return b.nowMs;
+  };
+  for (const hostsEach of [1, 3]) {
+    for (const machines of [3, 4, 9, 20]) assert.equal(warmUpMs(machines, hostsEach, hostsEach), T.suspectMs);
+    assert.equal(warmUpMs(3, hostsEach, hostsEach, false), T.warmUpMs, "restored masters may not know all hosts");
+    assert.equal(warmUpMs(5, hostsEach, hostsEach + 1), T.warmUpCapMs);
+    for (const machines of [1, 2]) assert.equal(warmUpMs(machines, hostsEach, hostsEach), T.warmUpCapMs);
+  }
+  assert.equal(warmUpMs(2, 3, 1), T.suspectMs, "one host of a machine");
 });
 
 test("D7: more than 2 hosts and 20 % silent slow down repairs", () => {

@@ -91,8 +91,8 @@ export class FailureDetector {
 
   /**
    * Fraction of the shards whose leader is known from current reports: the second condition for the end of the warm-up
-   * (D5). `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end as soon as all of
-   * them have reported. That does not hold for masters that were restored from a backup.
+   * (D5). `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end before
+   * `warmUpMs` has passed. That does not hold for masters that were restored from a backup.
    */
   onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
     this.#coverage = { led: shardsLed, shards, knowsHosts };
@@ -287,6 +287,7 @@ export class FailureDetector {
     let counted = 0;
     let known = 0;
     const outage = new MachineTally();
+    const unreported = new MachineTally();
     const awaited: HostId[] = [];
     const zones = new Map<string, MachineTally>();
     // A host at whose address another one reports will not report any more.
@@ -306,10 +307,12 @@ export class FailureDetector {
       counted += 1;
       if (host.heard || taken.has(registered.raftAddress)) known += 1;
       outage.add(registered.machine, isSilent);
+      if (!this.#warm)
+        unreported.add(registered.machine, !this.#hasReported(host) && !taken.has(registered.raftAddress));
     }
     this.#awaited = awaited;
     this.#zones.update(zones, nowMs);
-    this.#warm ||= this.#isWarm(known, counted, taken);
+    this.#warm ||= this.#isWarm(known >= counted * KNOWN_PART, unreported, taken);
     const level = this.#outage.update(outage, nowMs);
     if (level === "ended") for (const host of this.#hosts.values()) this.#restartTtl(host);
     this.#outageLevel = level === "ended" ? "none" : level;
@@ -322,15 +325,17 @@ export class FailureDetector {
     );
   }
 
-  #isWarm(known: number, counted: number, taken: ReadonlySet<string>): boolean {
+  #isWarm(areMostKnown: boolean, unreported: MachineTally, taken: ReadonlySet<string>): boolean {
     if (!this.#leading) return false;
     const passedMs = this.#clock.nowMs - this.#leadSinceMs;
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
-    return passedMs < this.#timing.warmUpMs
-      ? knowsHosts && this.#haveAllReported(taken)
-      : known >= counted * KNOWN_PART;
+    // The machine of the last leader is often the one that has failed, and its report would never come. It still gets a
+    // full timeout before its replicas are replaced. One machine of two is a large outage, and is waited for.
+    const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
+    if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
+    return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
   }
 
   /**

@@ -54,8 +54,9 @@ export function placeNewShard(
   view: PlanView,
   spec: ShardSpec,
   seed: number,
+  acceptsAbsent = true,
 ): { readonly places: readonly ReplicaPlace[] } | { readonly reason: string } {
-  return placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec);
+  return placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec, acceptsAbsent);
 }
 export { levelLines, levelNote, levelOfHosts } from "./host-levels.js";
 export { checkNotHalfReplaced } from "./repair/replacement.js";

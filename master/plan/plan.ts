@@ -8,7 +8,9 @@
  * (replicas that are not members) → follow the operator's planner module → balance. Without a connection to the bus it
  * plans nothing; DetectorView describes the other restrictions.
  */
+
 import type { ShardId } from "../../shared/types/ids.js";
+import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import {
   type Command,
   type ConfirmEntry,
@@ -175,12 +177,23 @@ function* passAll(ctx: PlanContext, tombstones: TombstoneCollector): Generator<v
   return { passes, statuses, open, ailing, leaderless };
 }
 
-/** False if an operator has declared the hosts of all members lost, so that no report of a leader can be missing. */
+/**
+ * False if no report of a leader can be missing: the shard's quorum needs one machine that is silent, or an operator has
+ * declared the hosts of all members lost.
+ */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
+  if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;
   return [...membersOfShard(shard)].some(([, hostId]) => {
     const host = view.db.hosts.get(hostId);
     return host === undefined || (!host.removed && host.acknowledgedAtMs === 0);
   });
+}
+
+function needsSilentMachine({ db, detector, config }: PlanView, membership: Membership): boolean {
+  const voting = [...membership.voters.values(), ...membership.witnesses.values()];
+  const silent = voting.filter((hostId) => (detector.hosts.get(hostId)?.ageMs ?? 0) > config.timing.suspectMs);
+  if (voting.length - silent.length >= quorumSize(membership)) return false;
+  return new Set(silent.map((hostId) => db.hosts.get(hostId)?.labels["machine"] || hostId)).size === 1;
 }
 
 const STATUSES_PER_SLICE = 4_096;

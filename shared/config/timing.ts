@@ -19,7 +19,7 @@ export interface ControlTiming {
   readonly downMs: number;
   /** Time for which a leader must have missed a host to count as evidence that it is down. */
   readonly peerEvidenceMs: number;
-  /** A new leading master plans nothing during this time, unless all hosts have reported and shards have leaders. */
+  /** A new leading master plans nothing during this time, unless at most one machine is silent and shards have leaders. */
   readonly warmUpMs: number;
   /** Time between stopping a replica that is not a member and removing its data. */
   readonly zombieHoldMs: number;

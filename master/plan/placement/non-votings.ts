@@ -56,10 +56,13 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): ReaderSlo
   return slots;
 }
 
-/** Only hosts in use are covered. A host that joins or returns is covered from then on. */
+/**
+ * Only hosts in use are covered. A host that joins or returns is covered from then on. A host that this master has not
+ * heard yet keeps its members, because it may only be slow to start.
+ */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;
-  const lost = liveness === undefined || liveness === "unknown" || liveness === "down";
+  const lost = liveness === undefined || liveness === "down";
   const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isTooOld(ctx.view, host.hostId);
   return isInUse && host.apps.includes(app);
 }

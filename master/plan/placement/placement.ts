@@ -8,6 +8,7 @@ import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
+import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import { isLow } from "./disk-room.js";
@@ -29,6 +30,8 @@ export interface PlacementRequest {
   readonly limited: boolean;
   /** The slot that a non-voting member is to fill; undefined = any host. */
   readonly slot?: ReaderSlot | undefined;
+  /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
+  readonly acceptsAbsent?: boolean;
 }
 
 export type Placement =
@@ -115,8 +118,10 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (isTooOld(ctx.view, host.hostId)) return "with a version that is too old";
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   if (state === "Isolated") return "unreachable for their peers";
-  if (state !== "Up") return state.toLowerCase();
-  if (ctx.host(host.hostId)?.dataSetId !== host.dataSetId) return "with an unregistered data set";
+  if (state !== "Up" && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
+    return state.toLowerCase();
+  // A host that this master has never heard has no data set to compare.
+  if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return "with an unregistered data set";
   if (request.role !== "witness" && !host.apps.includes(request.spec.app)) return `without app ${request.spec.app}`;
   if (request.spec.region !== "" && host.region !== request.spec.region) return `outside region ${request.spec.region}`;
   const unfit = whyUnfit(ctx, host, request);
@@ -125,6 +130,20 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return CLEARING;
   return request.limited && isBusy(ctx, host.hostId, request) ? BUSY : undefined;
+}
+
+const ABSENT: ReadonlySet<HostState> = new Set(["Unknown", "Suspect", "Restarted", "Disconnected", "Down"]);
+
+/** False if an operator has declared the host lost, or another host reports from its address. */
+function isExpectedBack(
+  ctx: PlanContext,
+  { hostId, raftAddress, acknowledgedAtMs }: HostRecord,
+  state: HostState,
+): boolean {
+  if (!ABSENT.has(state) || acknowledgedAtMs > 0) return false;
+  return !ctx.hosts.some(
+    (other) => other.raftAddress === raftAddress && other.hostId !== hostId && ctx.fresh(other.hostId),
+  );
 }
 
 /**
@@ -186,6 +205,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   for (const host of candidates) {
     const spread = spreadCost(ctx, request, host.hostId);
     const rank = [
+      Number(!ctx.fresh(host.hostId)),
       host.hostId === request.avoid || ctx.isSick(host.hostId) ? 1 : 0,
       matesOf(ctx, host, request.staying),
       // Avoids a host that has just joined, until it is known that its peers reach it.
@@ -263,10 +283,15 @@ function shares(a: string | undefined, b: string | undefined): boolean {
   return a !== undefined && a !== "" && a === b;
 }
 
-/** Places for all initial voters of a new shard, or the reason why there are not enough. */
+/**
+ * Places for all initial voters of a new shard, or the reason why there are not enough. A quorum of them is on hosts that
+ * are up. With `acceptsAbsent` the others go to absent hosts if there is no other place, so that three hosts can create
+ * shards while one is dead. Such a shard is as degraded as the existing ones, and is repaired like them.
+ */
 export function placeShard(
   ctx: PlanContext,
   spec: ShardSpec,
+  acceptsAbsent = true,
 ): { readonly places: readonly ReplicaPlace[] } | { readonly reason: string } {
   const places: ReplicaPlace[] = [];
   for (let i = 0; i < spec.voters; i++) {
@@ -281,7 +306,9 @@ export function placeShard(
       avoid: "",
       limited: false,
     };
-    const placement = placeReplica(ctx, request);
+    let placement = placeReplica(ctx, request);
+    if (!("place" in placement) && acceptsAbsent && ctx.mayPlan && i > spec.voters / 2)
+      placement = placeReplica(ctx, { ...request, acceptsAbsent });
     if (!("place" in placement)) return { reason: `${i} of ${spec.voters} voters placed; ${placement.reason}` };
     places.push(placement.place);
     ctx.notePlaced(placement.place.hostId);

@@ -235,7 +235,8 @@ export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
     labels: h.labels ?? {},
     apps: h.apps ?? [],
     silentMs: h.silentMs ?? 0,
-    replicas: h.load?.replicas ?? 0,
+    // A master has no load of a host that died before the master began to listen.
+    replicas: h.load?.replicas ?? h.members ?? 0,
     leaders: h.load?.leaders ?? 0,
     diskUsedBytes: h.load?.diskUsedBytes ?? 0,
     diskFreeBytes: h.load?.diskFreeBytes ?? 0,
