@@ -24,7 +24,7 @@ import {
   encodeReportReply,
   nodeHostInfoToWire,
   readNodeHostInfo,
-} from "./control-codec.js";
+} from "./index.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;

@@ -1,6 +1,5 @@
 /** Exports of this folder: codecs for control messages, and the gRPC services. Other code must not import proto/gen. */
 export * from "./calls.js";
-export * from "./control-codec.js";
 export {
   decodeDiscoverReply,
   decodeDiscoverRequest,
@@ -9,3 +8,30 @@ export {
 } from "./discover-codec.js";
 export * from "./grpc.js";
 export { membershipFromWire, membershipToWire } from "./membership-codec.js";
+export {
+  decodeRegistryRequest,
+  decodeRegistryView,
+  encodeRegistryRequest,
+  encodeRegistryView,
+  registryChangeFromWire,
+  registryChangeToWire,
+} from "./registry-codec.js";
+export {
+  decodeHostDelta,
+  decodeNodeHostInfo,
+  encodeHostDelta,
+  encodeNodeHostInfo,
+  hostIdOfDelta,
+  hostIdOfReport,
+  nodeHostInfoFromWire,
+  nodeHostInfoToWire,
+  readNodeHostInfo,
+} from "./report-codec.js";
+export {
+  decodeHostRequest,
+  decodeHostResult,
+  decodeReportReply,
+  encodeHostRequest,
+  encodeHostResult,
+  encodeReportReply,
+} from "./request-codec.js";

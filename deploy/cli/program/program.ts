@@ -9,9 +9,16 @@ import { parseDuration } from "../../../shared/codec/duration.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { withWaitFlags } from "../admin/creation-wait.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "../admin/data.js";
-import { type ExportFlags, exportShard } from "../admin/export.js";
 import type { KvCall, KvFlags, KvListFlags } from "../admin/kv.js";
-import { type CreateFlags, createShard, type ListFlags, listShards, showShard } from "../admin/shard.js";
+import {
+  type CreateFlags,
+  createShard,
+  type ExportFlags,
+  exportShard,
+  type ListFlags,
+  listShards,
+  showShard,
+} from "../admin/shard.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import { accessOf } from "../common/access.js";
 import type { Action, Call, Run } from "../common/call.js";
