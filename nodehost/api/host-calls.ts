@@ -78,7 +78,7 @@ import { cancellable, noLongerThan } from "./waiting.js";
 /** The objects of a host, as the host itself sees them. @internal */
 export interface AttachedObjects extends ObjectCalls {
   readonly splits?: SplitObjects;
-  /** Like `call` for each, but what they share is done once. Throws an OpError if it has begun none of them. */
+  /** Like `call` for each call of the batch, but shared work is done once. Throws an OpError if no call has begun. */
   callAll(batch: CallBatch): void;
   /** For the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];

@@ -77,14 +77,20 @@ export const PAGE_READERS_MAX = 1_000;
 export interface PageRequest extends Followed {
   readonly after: number;
   readonly last?: number | undefined;
-  /** `authorize` is asked for these in place of the caller. It fails only if none is allowed. Hosts before 0.4 ignore it. */
+  /**
+   * `authorize` is asked for these readers in place of the caller. The request fails only if no reader is allowed.
+   * Hosts before 0.4 ignore the field.
+   */
   readonly readers?: Readers;
-  /** In a web server's watch of the end: it gives `readers` whenever it has seen a stamp. Those before 0.4 do not. */
+  /**
+   * In a web server's watch of the end: the server sends `readers` whenever it has seen a `stamp`. Servers before 0.4
+   * do not.
+   */
   readonly namesReaders?: true;
 }
 
 export interface FollowedPage extends Tail {
-  /** Those of `readers` who must not get the page. */
+  /** The `readers` who must not get the page. */
   readonly refused?: readonly string[];
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
   /** The page has all rows after the key `after`, up to the key `upTo`. Hosts before 0.4 leave `after` out. */

@@ -545,7 +545,9 @@ export class ValueReader {
     return eightCharacters(b, at).slice(0, length);
   }
 
-  /** Reads a text only if it is this one. That makes no string. May miss a text that is long or not ASCII. */
+  /**
+   * Skips the next text if it equals `text`, without allocating a string. May miss a text that is long or not ASCII.
+   */
   skips(text: string): boolean {
     const { length } = text;
     const bytes = this.#bytes;

@@ -68,7 +68,7 @@ export interface SplitReport {
   readonly children?: readonly ChildSlots[];
 }
 
-/** A child has the slots of its parent from `firstSlot` up to those of the next child. */
+/** A child has the slots of its parent from `firstSlot` up to the first slot of the next child. */
 export interface ChildSlots {
   readonly shardId: ShardId;
   readonly firstSlot: number;
@@ -86,7 +86,7 @@ export interface ApplyTrouble {
   /** The first and the last entry of the update at which the trouble began. They differ for a batch. */
   readonly index: Index;
   readonly lastIndex: Index;
-  /** Its host can start it again with a new state machine, without waiting for the old one. */
+  /** The host can restart the replica with a new state machine, without waiting for the old machine. */
   readonly canRestart: boolean;
 }
 
@@ -316,7 +316,7 @@ export type HostAction =
     }
   /** First start of a member that was added later. */
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
-  /** Restarts a replica that has data on this host. One that runs is left alone, unless its update hangs. */
+  /** Restarts a replica that has data on this host. A running replica is left alone, unless its update hangs. */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
   | { readonly kind: "joinWitness"; readonly replicaId: ReplicaId; readonly settings: ReplicaSettings }
@@ -349,7 +349,7 @@ export type HostAction =
     }
   /**
    * First start of the replicas of new shards, which are made from this host's sealed replica of their parent. The
-   * request and `replicaId` are those of the first child, so that an order to the parent does not wait for it.
+   * request and `replicaId` name the first child, so that an order to the parent does not wait for this request.
    */
   | {
       readonly kind: "createChildren";
@@ -457,7 +457,10 @@ export interface RegistryView {
   readonly throughShardId: ShardId;
   /** All keyspaces whose shards are not all created yet. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
-  /** The keyspace of clients that name none, if there are several and one of them was last the only one. */
+  /**
+   * The default keyspace, for clients that name none: the last keyspace to have been the only one. Set only if there
+   * are several.
+   */
   readonly defaultKeyspace?: string;
 }
 
@@ -487,7 +490,10 @@ export interface RegistryChange {
   readonly isComplete: boolean;
   /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
-  /** The keyspace of clients that name none, if there are several and one of them was last the only one. */
+  /**
+   * The default keyspace, for clients that name none: the last keyspace to have been the only one. Set only if there
+   * are several.
+   */
   readonly defaultKeyspace?: string;
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */
   readonly timeMs?: number;

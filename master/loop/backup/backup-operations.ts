@@ -25,7 +25,7 @@ const KEYS_MS = 4_000;
 const SETTLE_MS = 1_000;
 
 export interface BackupOperation {
-  /** The time of its start, which is also the name of its directory. */
+  /** Start time of the backup, which is also the name of the backup's directory. */
   readonly id: string;
   /** "" for a download. */
   readonly directory: string;

@@ -14,7 +14,7 @@ export const RELAY_MS = 1_000;
 
 export interface HostQuestion {
   readonly apiAddress: string;
-  /** The host that the one at `apiAddress` is to ask. Default: it answers for itself. */
+  /** The host to which the question is relayed. Default: the host at `apiAddress` answers for itself. */
   readonly about?: HostId | undefined;
   readonly signal?: AbortSignal | undefined;
 }

@@ -374,7 +374,7 @@ export class CallStream {
   }
 }
 
-/** Those that are not answered. */
+/** The calls that are not answered yet. */
 function callsOf(sent: SingleCall | CallBlock): readonly Call[] {
   return sent instanceof CallBlock ? sent.calls.filter((call) => call !== undefined) : [sent];
 }

@@ -20,13 +20,16 @@ import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
-/** Memory for the rows that wait for their objects, and that of one row besides its key and value. */
+/** Memory for the rows that wait for their objects, and the overhead of one row besides its key and value. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 const ROW_BYTES = 200;
 /** Collections that are staged at the same time, so that their entries share writes to the disk. */
 const STAGED_AT_ONCE = 32;
 
-/** Yields the records of one object. The last one counts what the others have, which may change while they are read. */
+/**
+ * Yields the records of one object. The last record counts the content of the earlier records, because the object may
+ * change while it is read.
+ */
 export async function* recordsOf(
   operate: Operate,
   shardId: ShardId,

@@ -31,7 +31,7 @@ export type { Operate };
 const RECORD_BYTES = 64;
 /** Further warnings of an import are only counted. */
 const WARNINGS_MAX = 20;
-/** Memory for the records that are written last, and that of one record besides its content. */
+/** Memory for the records that are written last, and the overhead of one record besides its content. */
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 600;
 

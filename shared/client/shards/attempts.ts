@@ -40,7 +40,7 @@ export interface Attempt<T> {
   /** Returns a promise, or ends through `settler`. Never throws. */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
-   * Makes the call on the host at `address`, through `forwarder`. Without it, the call is one that a host without a
+   * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
    * replica forwards by itself.
    */
   forward?(forwarder: HostClient, address: string, timeoutMs: number): Promise<T>;
@@ -49,7 +49,7 @@ export interface Attempt<T> {
   again(error: OpError): boolean;
   onAnswer?(answer: T): void;
   onError?(address: string, error: unknown): void;
-  /** Turns the last error into that of the whole call. */
+  /** Turns the error of the last attempt into the error of the whole call. */
   explain?(error: unknown): unknown;
   /** False for a host that is skipped in this round. */
   allows?(address: string): boolean;
@@ -72,7 +72,10 @@ export interface Hosts {
   epoch(): number;
   /** The hosts of a shard, in the order in which to try them. */
   of(shardId: ShardId, from: ReadFrom): readonly HostClient[] | Promise<readonly HostClient[]>;
-  /** The hosts that can forward a call: those of `hosts` that seem reachable, and one that need not have a replica. */
+  /**
+   * The hosts that can forward a call: the `hosts` that seem reachable, and one more host, which need not have a
+   * replica.
+   */
   forwarders(hosts: readonly HostClient[]): readonly HostClient[];
   /** The error for a host that does not even answer pings. */
   silenceOf(host: HostClient): OpError | undefined;
@@ -93,7 +96,10 @@ export class Attempts<T> implements Settler<T> {
   readonly #from: ReadFrom;
   /** Takes the end of the whole call. */
   #caller: Settler<T> | undefined;
-  /** The attempt in progress: the hosts of its round, the position of its own, and whether it has all remaining time. */
+  /**
+   * The attempt in progress: the hosts of its round, the position of its host, and whether the attempt has all
+   * remaining time.
+   */
   #asked: readonly HostClient[] = NONE;
   #position = 0;
   #hasAllTime = false;
