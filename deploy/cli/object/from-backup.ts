@@ -13,11 +13,13 @@ interface Selection {
   readonly keyspace: string;
   readonly type: string | undefined;
   readonly force: boolean;
+  /** The directory of the export. */
+  readonly directory: string;
 }
 
 /** Checks all shards before it resolves, so that a damaged backup exports nothing. */
 export async function storedObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
-  const { keyspace, type, force } = selection;
+  const { keyspace, type, force, directory } = selection;
   const backup = await StoredBackup.open(call, selection.from);
   backup.demandComplete(call, force);
   const works = new Map<ShardId, StoredWork>();
@@ -42,7 +44,7 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   }
   return (async function* records() {
     for (const [shardId, work] of works) {
-      for await (const batch of readStoredObjects(() => backup.snapshot(shardId).payload(), work)) {
+      for await (const batch of readStoredObjects(() => backup.snapshot(shardId).payload(), work, directory)) {
         yield* batch.filter((record) => (type ?? record.type) === record.type);
       }
     }

@@ -2,6 +2,7 @@
 
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
+import { dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
 import { invalid } from "../../../shared/codec/arguments.js";
@@ -43,7 +44,8 @@ export async function exportObjects(
   };
   if (from !== undefined) {
     const { storedObjects } = await import("./from-backup.js");
-    await write(await storedObjects(call, { from, keyspace, type, force }));
+    const directory = resolve(dirname(file ?? "."));
+    await write(await storedObjects(call, { from, keyspace, type, force, directory }));
   } else {
     await withKeyspace(call, keyspace, async (client) => {
       const shards = await client.status();

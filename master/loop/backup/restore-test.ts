@@ -16,7 +16,9 @@ const READY_MS = 60_000;
 
 /** Resolves to the index of the export. Rejects with the reason if the export cannot be restored. */
 export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
-  const scratch = await mkdtemp(path.join(tmpdir(), "drumline-restore-"));
+  // A container may have no writable temporary directory. The backup's directory is only the second choice, because it
+  // may be on a network file system that has no locks.
+  const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));
   try {
     const dataDir = path.join(scratch, "data");
     const replicaId = Math.max(0, ...(await exportedIds(from))) + 1;
@@ -27,6 +29,10 @@ export async function checkExport(env: Env, from: string, shardId: ShardId): Pro
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
+}
+
+function scratchIn(directory: string): Promise<string> {
+  return mkdtemp(path.join(directory, "drumline-restore-"));
 }
 
 /** Starts the restored replica of shard 0 on a local port. It is the only member, so it elects itself. */

@@ -151,10 +151,14 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
 /**
  * Yields the records in batches, the rows of an object just before it. A snapshot has its alarms and rows after its
  * objects, so `readStoredWork` must come first, and the rows take a pass of their own. Beyond 64 MiB they wait in a
- * temporary file.
+ * temporary file, which is in `spareDirectory` if the temporary directory cannot be written.
  */
-export function readStoredObjects(payload: () => Chunks, work: StoredWork): AsyncIterable<readonly ObjectRecord[]> {
-  return spooledObjects(payload, work, new RowSpool());
+export function readStoredObjects(
+  payload: () => Chunks,
+  work: StoredWork,
+  spareDirectory?: string,
+): AsyncIterable<readonly ObjectRecord[]> {
+  return spooledObjects(payload, work, new RowSpool(undefined, spareDirectory));
 }
 
 export async function* spooledObjects(

@@ -26,6 +26,8 @@ interface Spooled {
 
 export class RowSpool {
   readonly #memoryBytes: number;
+  readonly #spareDirectory: string | undefined;
+  #directory = tmpdir();
   readonly #collections = new Map<string, Spooled>();
   /** The collections that have rows in memory. */
   #held: Spooled[] = [];
@@ -33,7 +35,9 @@ export class RowSpool {
   #file: number | undefined;
   #fileBytes = 0;
 
-  constructor(memoryBytes = MEMORY_BYTES) {
+  /** The file is in `spareDirectory` if the temporary directory cannot be written, as in a read-only container. */
+  constructor(memoryBytes = MEMORY_BYTES, spareDirectory?: string) {
+    this.#spareDirectory = spareDirectory;
     this.#memoryBytes = memoryBytes;
   }
 
@@ -87,20 +91,33 @@ export class RowSpool {
     this.#heldBytes = 0;
   }
 
-  /** The file loses its name at once, so not even a killed process leaves rows behind. */
   #withFile(use: (file: number) => void): void {
     try {
-      if (this.#file === undefined) {
-        const path = join(tmpdir(), `drumline-rows-${crypto.randomUUID()}`);
-        this.#file = openSync(path, "wx+", 0o600);
-        unlinkSync(path);
-      }
+      this.#file ??= this.#open();
       use(this.#file);
     } catch (error) {
-      const what = `the rows of the backup cannot wait in ${tmpdir()}: ${errorText(error)}`;
+      const what = `the rows of the backup cannot wait in ${this.#directory}: ${errorText(error)}`;
       throw new OpError("DL_ERR_INVALID_OPERATION", `${what}; set TMPDIR to a directory with room for them`);
     }
   }
+
+  #open(): number {
+    try {
+      return openUnnamed(this.#directory);
+    } catch (error) {
+      if (this.#spareDirectory === undefined) throw error;
+      this.#directory = this.#spareDirectory;
+      return openUnnamed(this.#directory);
+    }
+  }
+}
+
+/** The file loses its name at once, so not even a killed process leaves rows behind. */
+function openUnnamed(directory: string): number {
+  const path = join(directory, `drumline-rows-${crypto.randomUUID()}`);
+  const file = openSync(path, "wx+", 0o600);
+  unlinkSync(path);
+  return file;
 }
 
 function sizeOf([key, value]: SpooledRow): number {
