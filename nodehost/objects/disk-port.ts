@@ -1,5 +1,4 @@
 /** The part of a replica's port that knows of disk and heap: while one is full, it proposes only what adds nothing. */
-import type { Logger } from "../../shared/env/env.js";
 import type { LmdbRewrite, RewriteQueue } from "../../shared/lmdb/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { ObjectHost } from "./object-host.js";
@@ -17,7 +16,6 @@ export function diskPort(
   host: ObjectHost,
   shardId: ShardId,
   machine: MachineFile,
-  logger: Logger,
 ): Pick<ReplicaPort, "disk" | "propose" | "compact"> {
   const { diskRoom, heapRoom } = host;
   const session = host.getNoOPSession(shardId);
@@ -26,14 +24,8 @@ export function diskPort(
     lacksRoom: () => diskRoom.lacksRoom(shardId, hasFreePages) || heapRoom.refusal(shardId) !== undefined,
     refuse: () => heapRoom.refusal(shardId) ?? diskRoom.refuse(shardId),
   };
-  if (machine.rewrite !== undefined) {
-    const { problem, ...sizes } = machine.rewrite;
-    if (problem === undefined)
-      logger.info({ shardId, ...sizes }, "the file of a shard was mostly free, and is rewritten");
-    else logger.warn({ shardId, ...sizes, problem }, "the file of a shard is mostly free, but cannot be rewritten");
-    // The log still holds what was deleted.
-    diskRoom.shrinkLog();
-  }
+  // The log still holds what was deleted.
+  if (machine.rewrite !== undefined) diskRoom.shrinkLog();
   return {
     disk,
     // A request that fails is made again at the next start of the replica.
@@ -50,9 +42,21 @@ export function diskPort(
 
 export function oneAtATime(): RewriteQueue {
   let last: Promise<unknown> = Promise.resolve();
-  return (rewrite) => {
-    const result = last.then(rewrite);
-    last = result.catch(() => {});
+  return (rewrite, signal) => {
+    const before = last;
+    const result = new Promise<void>((resolve) => {
+      const begin = (): void => {
+        signal?.removeEventListener("abort", begin);
+        resolve();
+      };
+      signal?.addEventListener("abort", begin);
+      if (signal?.aborted) begin();
+      void before.then(begin);
+    }).then(rewrite);
+    last = result.then(
+      () => before,
+      () => before,
+    );
     return result;
   };
 }

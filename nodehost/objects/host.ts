@@ -316,7 +316,7 @@ class HostObjects implements ObjectCalls {
           throw error;
         }
       },
-      ...diskPort(host, shardId, machine, this.#env.logger),
+      ...diskPort(host, shardId, machine),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),
       watch: (query, options) => host.watch(shardId, query, options),

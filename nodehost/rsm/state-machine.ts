@@ -7,6 +7,8 @@
  * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state.
  */
 
+import type { Logger } from "../../shared/env/env.js";
+
 /** The result of one command. Keep it small. */
 export interface Result {
   /** A safe integer, whose meaning the application chooses. */
@@ -172,6 +174,8 @@ export interface OnDiskStateMachine {
   getHash?(): string | Promise<string>;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
+  /** Called before `open`, so that Drumline's own machines can log a long start. @internal */
+  useHostLogger?(logger: Logger): void;
 }
 
 /** The disk space of an on-disk machine. */

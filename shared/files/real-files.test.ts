@@ -1,11 +1,13 @@
 /** Files and directories that the process creates are accessible to its user only. */
 import assert from "node:assert/strict";
+import fs from "node:fs";
 import { mkdtemp, rm, stat } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { openLmdb } from "../lmdb/index.js";
-import { createRealFiles } from "./real-files.js";
+import { createRealFiles, diskSpace } from "./real-files.js";
 
 test("directories and files are not readable by other users of the machine", async (t) => {
   const root = await mkdtemp(join(tmpdir(), "drumline-modes-"));
@@ -20,4 +22,20 @@ test("directories and files are not readable by other users of the machine", asy
   for (const path of [outer, inner, join(inner, "data"), lmdb]) {
     assert.equal((await stat(path)).mode & 0o077, 0, path);
   }
+});
+
+test("the space of a disk is counted in fragments, where Node reports their size", async (t) => {
+  let sizes: object = { bsize: 1024 * 1024, frsize: 4096 };
+  const statfs = t.mock.method(fs, "statfs", (_: string, done: (error: null, stats: object) => void) =>
+    done(null, { blocks: 100, bfree: 15, bavail: 10, ...sizes }),
+  );
+  syncBuiltinESMExports();
+  t.after(() => {
+    statfs.mock.restore();
+    syncBuiltinESMExports();
+  });
+  const expected = { freeBytes: 10 * 4096, sizeBytes: 95 * 4096 };
+  assert.deepEqual(await diskSpace("."), expected);
+  sizes = { bsize: 4096 };
+  assert.deepEqual(await diskSpace("."), expected);
 });

@@ -22,6 +22,17 @@ export function createRealFiles(): Files {
   return new RealFiles();
 }
 
+/**
+ * Counts like `df`: blocks that are reserved for root are not part of the size. The unit of the counts is `frsize`.
+ * Older versions of Node report only `bsize`, which is usually the same, but 256 times as much on virtiofs.
+ */
+export async function diskSpace(path: string): Promise<DiskSpace> {
+  const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));
+  const { bavail, bfree, blocks } = stats;
+  const blockBytes = stats.frsize || stats.bsize;
+  return { freeBytes: bavail * blockBytes, sizeBytes: (blocks - bfree + bavail) * blockBytes };
+}
+
 class RealFiles implements Files {
   async open(path: string, options: OpenOptions): Promise<FileHandle> {
     const { O_CREAT, O_DSYNC, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
@@ -92,10 +103,8 @@ class RealFiles implements Files {
     return (await this.space(path)).freeBytes;
   }
 
-  /** Counts like `df`: blocks that are reserved for root are not part of the size. */
-  async space(path: string): Promise<DiskSpace> {
-    const { bavail, bfree, blocks, bsize } = await call<fs.StatsFs>((done) => fs.statfs(path, done));
-    return { freeBytes: bavail * bsize, sizeBytes: (blocks - bfree + bavail) * bsize };
+  space(path: string): Promise<DiskSpace> {
+    return diskSpace(path);
   }
 }
 

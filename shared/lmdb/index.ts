@@ -1,7 +1,7 @@
 /** Opening, verifying and committing to LMDB environments, also on a full disk. */
 export { commitLmdb, LmdbWriter } from "./commit.js";
 export { isSystemFailure, openLmdb } from "./open.js";
-export { type CheckedLmdb, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
+export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";
 export { type LmdbRewrite, pagesOf } from "./rewrite.js";
 export { walkLmdb } from "./walk.js";

@@ -9,7 +9,7 @@ import { open as openFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import { openLmdb } from "./open.js";
-import { isMostlyFree, type LmdbRewrite, removeCopy, rewriteLmdb } from "./rewrite.js";
+import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { walkLmdb } from "./walk.js";
 
 export interface CheckedLmdb {
@@ -27,15 +27,20 @@ export interface CheckedLmdb {
   close(isSuspect?: boolean): Promise<void>;
 }
 
-/** Runs the rewrites of files that share a disk. */
-export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>) => Promise<LmdbRewrite>;
+/** Runs the rewrites of files that share a disk. A rewrite whose signal is aborted need not wait, since it copies nothing. */
+export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
+
+export interface OpenOptions extends RewriteOptions {
+  readonly inTurn?: RewriteQueue | undefined;
+}
 
 /** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
 export async function openCheckedLmdb<T>(
   directory: string,
   read: (opened: CheckedLmdb) => Promise<T>,
-  inTurn: RewriteQueue = (rewrite) => rewrite(),
+  options: OpenOptions = {},
 ): Promise<T> {
+  const { inTurn = (rewrite) => rewrite(), signal } = options;
   const file = join(directory, "data.mdb");
   const mark = join(directory, "in-use");
   const isUnclean = existsSync(mark);
@@ -46,7 +51,9 @@ export async function openCheckedLmdb<T>(
   if (bytes > 0) await markInUse(directory, mark);
   const open = () => openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
   const found = await open();
-  const rewrite = isMostlyFree(found, bytes) ? await inTurn(() => rewriteLmdb(found, directory, bytes)) : undefined;
+  const rewrite = isMostlyFree(found, bytes)
+    ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
+    : undefined;
   const db = rewrite === undefined ? found : await open();
   const close = async (isSuspect = false): Promise<void> => {
     await db.close();
@@ -56,7 +63,6 @@ export async function openCheckedLmdb<T>(
     const result = await read({
       db,
       directory,
-
       rewrite,
       file,
       bytes,

@@ -4,6 +4,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } f
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
+import { type Logger, silentLogger } from "../env/env.js";
 import { type CheckedLmdb, commitLmdb, openCheckedLmdb } from "./index.js";
 
 const RECORDS = 2_000;
@@ -75,15 +76,42 @@ test("a crash during the copy, before the rename or after it loses nothing, and 
 test("a copy that fails leaves the file as it is, and says why", async () => {
   const { directory, content } = await thinned(10);
   const before = sizeOf(directory);
-  const lmdb = await openCheckedLmdb(
-    directory,
-    async (found) => found,
-    (rewrite) => {
+  const lmdb = await openCheckedLmdb(directory, async (found) => found, {
+    inTurn(rewrite) {
       writeFileSync(join(directory, "rewrite"), "no directory");
       return rewrite();
     },
-  );
+  });
   assert.match(lmdb.rewrite?.problem ?? "", /EEXIST/);
   assert.deepEqual([contentOf(lmdb), sizeOf(directory)], [content, before]);
   await lmdb.close();
+});
+
+test("a long copy logs its progress, and ends after one transaction when it is aborted", async (t) => {
+  // The records that are left need two transactions.
+  const { directory, content } = await thinned(3);
+  const before = sizeOf(directory);
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => (nowMs += 5_000));
+  const abort = new AbortController();
+  const copied: number[] = [];
+  const logger: Logger = {
+    ...silentLogger,
+    info(fields) {
+      if (!("copied" in fields)) return;
+      copied.push(Number(fields.copied));
+      abort.abort();
+    },
+    warn: (_, message) => assert.fail(message),
+  };
+  const lmdb = await openCheckedLmdb(directory, async (found) => found, { signal: abort.signal, logger });
+  const [first = 0, ...later] = copied;
+  assert.ok(first > 0 && first < content.length && later.length === 0, copied.join());
+  assert.deepEqual([contentOf(lmdb), sizeOf(directory)], [content, before]);
+  await lmdb.close();
+  assert.deepEqual(readdirSync(directory).sort(), ["data.mdb", "lock.mdb"]);
+
+  await (await openCheckedLmdb(directory, async (found) => found, { logger })).close();
+  assert.deepEqual(copied, [first, first, content.length]);
+  assert.ok(sizeOf(directory) < before);
 });

@@ -5,10 +5,12 @@
  * Invariant: the old file is only read, and is replaced in one rename when the copy is durable and has all records. So
  * a crash at any step leaves one of the two, with the same content.
  */
-import { open, rename, rm, statfs } from "node:fs/promises";
+import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
+import type { Logger } from "../env/env.js";
 import { errorText } from "../errors.js";
+import { diskSpace } from "../files/real-files.js";
 import { commitLmdb } from "./commit.js";
 import { openLmdb } from "./open.js";
 
@@ -23,6 +25,14 @@ const GAIN_BYTES_MIN = 1024 * 1024;
 const MARGIN_BYTES = 256 * 1024;
 /** A transaction ends at these. */
 const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };
+/** Interval of the log lines that report the progress of a copy. */
+const PROGRESS_MS = 5_000;
+
+export interface RewriteOptions {
+  /** Ends the copy after its current transaction. The file then stays as it is. */
+  readonly signal?: AbortSignal | undefined;
+  readonly logger?: Logger | undefined;
+}
 
 /** What became of a file that was mostly free. */
 export interface LmdbRewrite {
@@ -64,37 +74,58 @@ export function removeCopy(directory: string): Promise<void> {
 }
 
 /** Closes `db`. Rejects only if the rename may not be durable. */
-export async function rewriteLmdb(db: Db, directory: string, fileBytes: number): Promise<LmdbRewrite> {
-  const { usedBytes } = pagesOf(db);
+export async function rewriteLmdb(
+  db: Db,
+  directory: string,
+  fileBytes: number,
+  options: RewriteOptions,
+): Promise<LmdbRewrite> {
+  const { signal, logger } = options;
+  const sizes = { fileBytes, usedBytes: pagesOf(db).usedBytes };
   try {
     try {
-      await copyRecords(db, directory, usedBytes).finally(() => db.close());
+      await copyRecords(db, directory, sizes, options).finally(() => db.close());
     } catch (error) {
-      return { fileBytes, usedBytes, problem: errorText(error) };
+      const stayed = { ...sizes, problem: errorText(error) };
+      if (signal?.aborted) logger?.info(sizes, "the rewrite of a shard's file is canceled; the next start repeats it");
+      else logger?.warn(stayed, "the file of a shard is mostly free, but cannot be rewritten");
+      return stayed;
     }
     await rename(join(directory, COPY, FILE), join(directory, FILE));
     // Otherwise a power loss could bring the old file back, after commits to the new one.
     const handle = await open(directory, "r");
     await handle.sync().finally(() => handle.close());
-    return { fileBytes, usedBytes };
+    logger?.info(sizes, "the file of a shard was mostly free, and is rewritten");
+    return sizes;
   } finally {
     await removeCopy(directory);
   }
 }
 
-async function copyRecords(db: Db, directory: string, usedBytes: number): Promise<void> {
-  const { bavail, bsize } = await statfs(directory);
-  const [free, needed] = [bavail * bsize, usedBytes + MARGIN_BYTES];
+async function copyRecords(
+  db: Db,
+  directory: string,
+  sizes: LmdbRewrite,
+  { signal, logger }: RewriteOptions,
+): Promise<void> {
+  signal?.throwIfAborted();
+  const [free, needed] = [(await diskSpace(directory)).freeBytes, sizes.usedBytes + MARGIN_BYTES];
   if (free < needed) throw new Error(`a copy needs ${needed} bytes, and the disk has ${free}`);
+  logger?.info(sizes, "rewriting the file of a shard, which is mostly free; the replica starts afterwards");
+  let loggedMs = performance.now();
   const place = join(directory, COPY);
   const copy = await openLmdb<Buffer, Buffer>(place, KEYS);
   try {
     for (const batch of batchesOf(db)) {
+      signal?.throwIfAborted();
       const append = (): void => {
         // Appending fills each page, where inserting would leave it half empty.
         for (const { key, value } of batch) copy.putSync(key, value, { append: true });
       };
       await commitLmdb(place, () => copy.transaction(append));
+      if (performance.now() - loggedMs < PROGRESS_MS) continue;
+      loggedMs = performance.now();
+      logger?.info({ copied: countOf(copy), records: countOf(db) }, "still rewriting the file of a shard");
     }
     const [found, expected] = [countOf(copy), countOf(db)];
     if (found !== expected) throw new Error(`the copy has ${found} records, expected ${expected}`);

@@ -8,11 +8,12 @@
  * run has found nothing.
  */
 import { type ExecFileException, execFile } from "node:child_process";
-import { copyFile, mkdtemp, readdir, rm, stat, statfs } from "node:fs/promises";
+import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { errorText, OpError } from "../errors.js";
+import { diskSpace } from "../files/real-files.js";
 import { LIMITS } from "../limits.js";
 import { WalkStep } from "./walk-steps.js";
 
@@ -77,8 +78,7 @@ async function copied(directory: string, size: number): Promise<string | undefin
 async function copiedTo(place: string, directory: string, size: number): Promise<string | undefined> {
   let copy: string | undefined;
   try {
-    const { bavail, bsize } = await statfs(place);
-    if (bavail * bsize < size + LEFT_BYTES) return undefined;
+    if ((await diskSpace(place)).freeBytes < size + LEFT_BYTES) return undefined;
     copy = await mkdtemp(join(place, COPY));
     await copyFile(join(directory, FILE), join(copy, FILE));
     return copy;

@@ -8,6 +8,7 @@
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
+import type { Logger } from "../../../shared/env/env.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
@@ -29,6 +30,7 @@ export function kvDiskApp(options: KvOptions = {}): App {
 export class KvDisk implements OnDiskStateMachine {
   readonly #directory: string;
   readonly #options: KvOptions;
+  #logger: Logger | undefined;
   #table: PairTable | undefined;
 
   constructor(directory: string, options: KvOptions = {}) {
@@ -36,8 +38,13 @@ export class KvDisk implements OnDiskStateMachine {
     this.#options = options;
   }
 
-  async open(): Promise<number> {
-    const table = await PairTable.open(this.#directory);
+  /** @internal */
+  useHostLogger(logger: Logger): void {
+    this.#logger = logger;
+  }
+
+  async open(signal?: AbortSignal): Promise<number> {
+    const table = await PairTable.open(this.#directory, { signal, logger: this.#logger });
     this.#table = table;
     return table.index;
   }

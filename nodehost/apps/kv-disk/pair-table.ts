@@ -14,7 +14,7 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { LmdbWriter } from "../../../shared/lmdb/index.js";
+import { LmdbWriter, type OpenOptions } from "../../../shared/lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -68,8 +68,8 @@ export class PairTable implements KvPairs {
   }
 
   /** See table-open.ts. */
-  static async open(directory: string): Promise<PairTable> {
-    return new PairTable(await openTable(directory));
+  static async open(directory: string, options?: OpenOptions): Promise<PairTable> {
+    return new PairTable(await openTable(directory, options));
   }
 
   get index(): number {

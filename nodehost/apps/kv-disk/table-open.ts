@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
+import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
 
@@ -25,11 +25,12 @@ export interface OpenTable {
 }
 
 /** Removes the remains of an incomplete restore. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
-export function openTable(directory: string): Promise<OpenTable> {
-  return openCheckedLmdb(directory, async (opened) => {
+export function openTable(directory: string, options?: OpenOptions): Promise<OpenTable> {
+  const read = async (opened: CheckedLmdb): Promise<OpenTable> => {
     const sums = await readTable(opened, opened.isUnclean || opened.bytes <= LIMITS.lmdbCopyBytesMax);
     return { ...opened, sums };
-  });
+  };
+  return openCheckedLmdb(directory, read, options);
 }
 
 async function readTable(

@@ -11,6 +11,7 @@ import {
   type CheckedLmdb,
   type LmdbRewrite,
   LmdbWriter,
+  type OpenOptions,
   openCheckedLmdb,
   pagesOf,
   type RewriteQueue,
@@ -39,8 +40,8 @@ export type { LmdbRewrite, RewriteQueue };
 export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
 
-export function lmdbOpener(inTurn: RewriteQueue | undefined): OpenLmdb {
-  return (directory, read) => openCheckedLmdb(directory, read, inTurn);
+export function lmdbOpener(options: OpenOptions): OpenLmdb {
+  return (directory, read) => openCheckedLmdb(directory, read, options);
 }
 
 export class DiskStore {
