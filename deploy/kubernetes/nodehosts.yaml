@@ -54,6 +54,7 @@ kind: StatefulSet
 metadata:
   name: drumline-nodehost
 spec:
+  # Each host needs a node of its own.
   replicas: 4
   serviceName: drumline-nodehost
   podManagementPolicy: Parallel

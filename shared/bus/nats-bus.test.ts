@@ -281,6 +281,24 @@ describe("NATS bus", () => {
     }
   });
 
+  it("warns if one address stands for a cluster, because it cannot move", {
+    skip: skipWithoutNatsServer(),
+  }, async (t) => {
+    const alone = await startNatsServer();
+    t.after(() => alone.stop());
+    const member = await startNatsServer(["--cluster_name", "c", "--cluster", "nats://127.0.0.1:-1"]);
+    t.after(() => member.stop());
+    const warningsWith = async (...ports: number[]): Promise<string[]> => {
+      const { said, logger } = notes();
+      const bus = createNatsBus({ servers: ports.map((port) => `127.0.0.1:${port}`), env: createRealEnv({ logger }) });
+      await bus.ready(PATIENCE).finally(() => bus.close());
+      return said.filter((line) => line.startsWith("warn"));
+    };
+    assert.match((await warningsWith(member.port)).join(), /list each server in the setting nats$/);
+    assert.deepEqual(await warningsWith(member.port, member.port), []);
+    assert.deepEqual(await warningsWith(alone.port), []);
+  });
+
   it("splits messages for any limit of the broker", () =>
     withWorld({ maxPayload: 1000 }, async ({ bus }) => {
       const one = bus();

@@ -71,6 +71,8 @@ const CLOSE_FLUSH_MS = 1000;
 const MOVE_GREETING_MS = 1000;
 const REFUSED =
   "the message bus refuses the credentials; retrying. Set natsUser and natsPassword, natsToken, natsCreds or natsNkey";
+const ONE_ADDRESS =
+  "the NATS server is one of a cluster, but only one address is set, so this process cannot move to another server when a route between servers is cut; list each server in the setting nats";
 const NO_TLS = "the NATS server does not offer TLS, which natsCa or an address with tls:// requires";
 const LATER_TLS = "the NATS server does not begin with TLS: natsTlsFirst is for servers with handshake_first";
 
@@ -89,6 +91,7 @@ class Connector {
   #nextServer: number;
   #failures = 0;
   #warned = false;
+  #warnedOfOneAddress = false;
   #current: NatsConnection | undefined;
   #running: Promise<void> = Promise.resolve();
   #moving: Promise<void> | undefined;
@@ -203,6 +206,10 @@ class Connector {
     void this.#watch(connection);
     this.#env.logger.info({ server: serverText(server) }, "connected to the message bus");
     this.#warned = false;
+    if (this.#servers.length === 1 && connection.info?.cluster !== undefined && !this.#warnedOfOneAddress) {
+      this.#warnedOfOneAddress = true;
+      this.#env.logger.warn({ server: serverText(server) }, ONE_ADDRESS);
+    }
     this.core.linkUp(new NatsLink(connection, this.core, this.#env));
     const reason = await lost;
     this.#current = undefined;

@@ -13,7 +13,9 @@ import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { addSettings } from "../../deploy/cli/common/settings.js";
 import { buildProgram } from "../../deploy/cli/program/program.js";
+import { portOf } from "../../deploy/server/settings.js";
 import { type ConfigFile, initFileText, loadConfig, settingsOf } from "../../shared/config/index.js";
+import { printed } from "../kit/recipes.js";
 import { ROOT, read } from "./scan.js";
 
 type Kind = "master" | "nodehost";
@@ -125,6 +127,36 @@ test("docker: a process in a container leaves no core dump, and gets its argumen
   assert.equal(stdout, "0\nmaster two words\n");
 });
 
+test("docker: one process without certificates binds only ports that its own machine reaches", () => {
+  const [, before = "", after = ""] =
+    /docker run([\s\S]*) serve (.*)/.exec(printed("deploy/README.md", "docker run")) ?? [];
+  const env = Object.fromEntries([...before.matchAll(/--env (\w+)=(\S+)/g)].map(([, ...pair]) => pair));
+  const keys = new Map(settingsOf("serve").map(({ flag, key }) => [flag, key]));
+  const flags = Object.fromEntries(
+    [...after.matchAll(/(--\S+) (\S+)/g)].map(([, flag = "", value]) => [keys.get(flag), value]),
+  );
+  const { values } = loadConfig("serve", { flags, env, file: undefined });
+  const bound = (["api", "http", "admin", "objects"] as const).map((name) => portOf(values, name)?.listen);
+  assert.deepEqual(
+    bound,
+    [7501, 7502, 7503, 8080].map((port) => `127.0.0.1:${port}`),
+  );
+  assert.match(before, / --network host /, "nothing reaches the loopback address of a container's own network");
+});
+
+test("systemd: the directories that the README offers are those that the units may write", () => {
+  const granted = filesIn("deploy/systemd")
+    .map(read)
+    .flatMap((unit) => [
+      ...[...unit.matchAll(/^StateDirectory=(.*)$/gm)].map(([, name]) => `/var/lib/${name}`),
+      ...(/^ReadWritePaths=(.*)$/m.exec(unit)?.[1]?.match(/\/\S+/g) ?? []),
+    ]);
+  const paragraph = read("deploy/README.md")
+    .split("\n\n")
+    .find((text) => text.includes("ReadWritePaths"));
+  assert.deepEqual(new Set(paragraph?.match(/\/var\/[\w/-]+/g)), new Set(granted));
+});
+
 test("docker: no image gets a data directory that the manual suggests in a project", () => {
   const manual = ["README.md", ...["start", "objects", "shards", "operate"].flatMap((part) => filesIn(`docs/${part}`))]
     .map(read)
@@ -199,6 +231,11 @@ test("kubernetes: settings are valid; selectors, services, ports and volumes fin
       checkProcess(path, container);
     }
   }
+});
+
+test("kubernetes: the README asks for a node for each pod of the largest set, because its pods share none", () => {
+  const counts = filesIn("deploy/kubernetes").map((path) => Number(/^ {2}replicas: (\d+)$/m.exec(read(path))?.[1]));
+  assert.equal(Number(/(\d+) nodes/.exec(read("deploy/README.md"))?.[1]), Math.max(...counts));
 });
 
 function checkProcess(path: string, container: Container): void {
