@@ -15,14 +15,14 @@ const contentOf = ({ db }: CheckedLmdb): string[] =>
   Array.from(db.getRange(), ({ key, value }) => `${key.toString("hex")} ${value.length} ${value.at(-1)}`);
 
 /** A store of which one record in `keptOneIn` is left. Keys begin with any byte, and some values fill several pages. */
-async function thinned(keptOneIn: number): Promise<{ directory: string; content: string[] }> {
+async function thinned(keptOneIn: number, scale = 1): Promise<{ directory: string; content: string[] }> {
   const directory = await tempDir();
   const lmdb = await opened(directory);
   const { db } = lmdb;
   const keys = Array.from({ length: RECORDS }, (_, n) => Buffer.of(n >> 3, n & 7));
   const commit = (change: () => void) => commitLmdb(directory, () => db.transaction(change));
   await commit(() => {
-    for (const [n, key] of keys.entries()) db.putSync(key, Buffer.alloc(n % 3 === 0 ? 9_000 : 900, n));
+    for (const [n, key] of keys.entries()) db.putSync(key, Buffer.alloc(scale * (n % 3 === 0 ? 9_000 : 900), n));
   });
   await commit(() => {
     for (const [n, key] of keys.entries()) if (n % keptOneIn !== 0) db.removeSync(key);
@@ -89,7 +89,7 @@ test("a copy that fails leaves the file as it is, and says why", async () => {
 
 test("a long copy logs its progress, and ends after one transaction when it is aborted", async (t) => {
   // The records that are left need two transactions.
-  const { directory, content } = await thinned(3);
+  const { directory, content } = await thinned(4, 3);
   const before = sizeOf(directory);
   let nowMs = 0;
   t.mock.method(performance, "now", () => (nowMs += 5_000));

@@ -1,0 +1,67 @@
+# Makes a backup each night, and copies it to a bucket: the steps of offsite.sh in docs/operate/backups.md.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: drumline-offsite
+spec:
+  schedule: "0 4 * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      # A job that hangs would keep the next one from starting.
+      activeDeadlineSeconds: 43200
+      template:
+        spec:
+          restartPolicy: Never
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 1000
+            runAsGroup: 1000
+            fsGroup: 1000
+            seccompProfile: { type: RuntimeDefault }
+          initContainers:
+            - name: backup
+              image: drumline
+              command: ["sh", "-ec"]
+              args:
+                - |
+                  drumline backup create --download /work/backup --config /etc/drumline/drumline.yaml --tls-dir /etc/drumline-tls
+                  tar czf /work/backup.tgz -C /work backup
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: ["ALL"] }
+              volumeMounts:
+                - { name: work, mountPath: /work }
+                - { name: config, mountPath: /etc/drumline, readOnly: true }
+                - { name: tls, mountPath: /etc/drumline-tls, readOnly: true }
+          containers:
+            - name: copy
+              image: rclone/rclone:1.73
+              command: ["sh", "-ec"]
+              args:
+                - |
+                  rclone copyto /work/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ).tgz"
+                  rclone delete --min-age 30d --include '*.tgz' "$BUCKET"
+              env:
+                - { name: BUCKET, value: "offsite:shop-backups" }
+                - { name: RCLONE_CONFIG, value: /etc/rclone/rclone.conf }
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: { drop: ["ALL"] }
+              volumeMounts:
+                - { name: work, mountPath: /work, readOnly: true }
+                - { name: rclone, mountPath: /etc/rclone, readOnly: true }
+          volumes:
+            # The node needs room for a backup and its archive.
+            - name: work
+              emptyDir: {}
+            - name: config
+              configMap: { name: drumline }
+            - name: tls
+              secret: { secretName: drumline-tls, defaultMode: 0440 }
+            - name: rclone
+              secret: { secretName: drumline-offsite, defaultMode: 0440 }
