@@ -120,21 +120,24 @@ async function kvLogs(t: TestContext, seeds: readonly string[]): Promise<(number
 
 /** Four hosts whose heaps are 70 % full lose one, and get a fifth. */
 export async function loseHostOfFullDeployment(t: TestContext, app: "logs" | "kv"): Promise<void> {
-  const heaps = await openHeaps(t, [96, 96, 96, 96], app);
+  const heaps = await openHeaps(t, [128, 128, 128, 128], app);
   const { cluster, limit, drumline } = heaps;
+  const first = await heaps.logs();
+  const count = 60 * SHARDS;
+  for (let i = 0; i < count; i += SHARDS) await Promise.all([0, 1, 2, 3].map((n) => first(i + n).add(STEP_ROWS)));
+  // Hosts have different numbers of replicas, so each gets the heap that its own fill to 70 %.
+  const shares = await heaps.shares();
+  await Promise.all(cluster.hosts.map((host) => host.process.kill()));
+  await Promise.all(cluster.hosts.map((host, i) => heaps.restart(host, Math.round((128 * (shares[i] ?? 0)) / 0.71))));
   const log = await heaps.logs();
-  let count = 0;
-  while (Math.min(...(await heaps.shares())) < 0.7) {
-    for (let i = 0; i < SHARDS; i++) await log(count++).add(STEP_ROWS);
-  }
-  t.diagnostic(`before the loss: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
+  for (let i = 0; i < 4 * SHARDS; i++) await log(i).size();
   const says = (line: RegExp) => limit.until(`status says ${line}`, async () => line.test(await drumline("status")));
   await says(/^memory +if the machine of host \S+ is lost, the others have no room/m);
-
-  await cluster.hosts[0]?.process.kill();
+  t.diagnostic(`before the loss: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
+  await cluster.hosts[shares.indexOf(Math.max(...shares))]?.process.kill();
   await says(/^memory +no host has room in its heap/m);
   for (let i = 0; i < 4 * SHARDS; i++) await log(count + i).add(1);
-  await heaps.addHost(96);
+  await heaps.addHost(128);
   await says(new RegExp(`${SHARDS} healthy, 0 degraded[^]*operations 0 open`));
   t.diagnostic(`after the repair: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
   assert.equal(cluster.liveHosts.length, 4);
