@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { heapShare } from "../../master/plan/placement/heap-room.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -71,14 +72,16 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
     app === "kv" ? `shard create --app kv --count ${SHARDS}` : `keyspace create main --app logs --shards ${SHARDS}`;
   await limit.until("the shards are created", () => drumline(`${create} --wait`));
   const seeds = () => cluster.liveHosts.map(({ apiAddress }) => apiAddress);
+  const reports = () => Promise.all(seeds().map(reportOf));
   return {
     cluster,
     limit,
     drumline,
     addHost,
     restart: (host: Member, heapMib: number) => withHeap(heapMib, () => cluster.restartHost(host)),
+    reports,
     /** The live share of the heap, as each running host reports it. */
-    shares: () => Promise.all(seeds().map(shareAt)),
+    shares: async () => (await reports()).map(({ load }) => heapShare(load)),
     /** A new client. It returns the log with a number. */
     async logs(): Promise<(number: number) => Log> {
       if (app === "kv") return await kvLogs(t, seeds());
@@ -89,11 +92,10 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
   };
 }
 
-async function shareAt(apiAddress: string): Promise<number> {
+async function reportOf(apiAddress: string) {
   const client = new HostClient(apiAddress);
   try {
-    const { heapLiveBytes = 0, heapLimitBytes = 1 } = (await client.info(PATIENT)).load;
-    return heapLiveBytes / heapLimitBytes;
+    return await client.info(PATIENT);
   } finally {
     client.close();
   }
@@ -125,6 +127,10 @@ export async function loseHostOfFullDeployment(t: TestContext, app: "logs" | "kv
   const first = await heaps.logs();
   const count = 60 * SHARDS;
   for (let i = 0; i < count; i += SHARDS) await Promise.all([0, 1, 2, 3].map((n) => first(i + n).add(STEP_ROWS)));
+  await limit.until("all replicas have applied the writes", async () => {
+    const rows = (await heaps.reports()).flatMap(({ clusterInfo }) => clusterInfo);
+    return new Set(rows.map(({ shardId, applied }) => `${shardId}:${applied}`)).size === SHARDS;
+  });
   // Hosts have different numbers of replicas, so each gets the heap that its own fill to 70 %.
   const shares = await heaps.shares();
   await Promise.all(cluster.hosts.map((host) => host.process.kill()));

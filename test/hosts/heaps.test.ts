@@ -148,3 +148,22 @@ for (const [limitKb, fits] of [
     await add();
   });
 }
+
+test("a start that restores more than the heap holds is given up, and reported", async () => {
+  const { cluster, world, heap, fill } = await open([9_000, 9_000, 1_000]);
+  await fill(100);
+  const host = cluster.host(2);
+  await world.until(host.syncRequestSnapshot(SHARD));
+  await world.until(host.stopReplica(SHARD, 3));
+  heap(2).otherBytes = 400 * KB;
+  heap(2).collect();
+  await world.run(100);
+  const app = heap(2).holding(kvApp({ giveWay: () => pause(cluster.env.timers, 500) }));
+  const start = () => world.until(host.startApp(new Map(), false, app, { shardId: SHARD, replicaId: 3 }));
+
+  host.heapRoom.expect(SHARD, 3);
+  await assert.rejects(start(), { code: FULL.code, message: /a copy of shard 1 does not fit/ });
+  assert.match(host.getNodeHostInfo().clusterInfo[0]?.fault ?? "", /does not fit/);
+  // The restart of a member is not expected, and so never refused.
+  await start();
+});
