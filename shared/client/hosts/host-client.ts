@@ -566,7 +566,3 @@ function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
 function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof limitOf> {
   return limitOf(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
 }
-
-/**
- * Returns 0 for a missing or invalid value. The host still sees an invalid one in the JSON `config`, and refuses it.
- */
