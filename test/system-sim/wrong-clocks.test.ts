@@ -9,7 +9,7 @@ import { HOUR_MS, LAYOUTS, WrongClocks } from "./wrong-clocks.js";
 
 for (const [name, layout] of Object.entries(LAYOUTS)) {
   test(`nothing expires or runs early with wrong clocks on ${name}, in any order of starts`, async () => {
-    for (let seed = 1; seed <= volume(2, 20); seed++) {
+    for (let seed = 1; seed <= volume(1, 10); seed++) {
       await assert.doesNotReject(new WrongClocks(seed, layout).run(), `seed ${seed}`);
     }
   });

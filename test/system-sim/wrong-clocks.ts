@@ -2,7 +2,7 @@
  * A deployment in which a minority of the machines has clocks that are ahead, through power cuts and starts in any
  * order, with and without its masters.
  *
- * T1: no object expires early, no alarm runs early, and the time of no shard is ahead.
+ * T1: no object expires early, no alarm runs early, and neither a shard nor the masters have a time that is ahead.
  * T2: when most machines run, commands are answered, and see the true time instead of the stored time of their shard.
  */
 import assert from "node:assert/strict";
@@ -28,8 +28,8 @@ const APP = "carts";
 const RTT_MS = 200;
 /** A host estimates the time from messages, which take up to a round trip. */
 const SLACK_MS = RTT_MS;
-/** Longer than hosts and masters wait for other clocks. */
-const GAP_MS = 8_000;
+/** Longer than the masters need to elect a leader and to wait for other clocks. */
+const GAP_MS = 11_000;
 const ROUNDS = 3;
 
 export interface Layout {
@@ -139,14 +139,15 @@ export class WrongClocks {
     for (let round = 0; round < ROUNDS; round++) {
       this.powerCut();
       const names = [...new Set(machines)];
-      // Every order can occur, but most have the wrong clocks early, and the masters before them or not at all.
-      const rank = new Map(names.map((name) => [name, random.next() - (wrong.includes(name) ? 0.5 : 0)]));
+      // The first two rounds are the worst: the wrong clocks start first and stay alone, with and without the masters.
+      const isWorst = round < 2;
+      const rank = new Map(names.map((name) => [name, isWorst && wrong.includes(name) ? -1 : random.next()]));
       names.sort((a, b) => (rank.get(a) ?? 0) - (rank.get(b) ?? 0));
-      const masterAt = [0, 0, random.int(names.length), -1, -1][random.int(5)];
+      const masterAt = [0, -1][round] ?? random.int(names.length + 1);
       for (const [at, name] of names.entries()) {
         if (at === masterAt) system.start(this.master);
         this.start(name);
-        await this.#pass(random.int(3) === 0 ? random.int(GAP_MS) : GAP_MS);
+        await this.#pass(isWorst ? GAP_MS : random.int(GAP_MS));
         if (this.#isMostUp()) await this.#look();
       }
     }
@@ -221,6 +222,8 @@ export class WrongClocks {
       const machine = host?.machineOf(this.#shardId);
       const aheadMs = machine instanceof ShardMachine ? machine.answers.timeMs - world.wallClockMs : 0;
       assert.ok(aheadMs <= SLACK_MS, `T1: the shard is ${aheadMs} ms ahead on host ${number}`);
+      const toldMs = (host?.clock.learnedMs ?? 0) - world.wallClockMs;
+      assert.ok(toldMs <= SLACK_MS, `T1: the masters have told host ${number} a time ${toldMs} ms ahead`);
     }
   }
 
