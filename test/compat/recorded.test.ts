@@ -88,7 +88,9 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
     assert.ok(membership !== undefined, what);
     const { configChangeIndex, lineage, voters, nonVotings, witnesses, removed } = membership;
     const found = { configChangeIndex, lineage, voters: [...voters], nonVotings: [...nonVotings] };
-    assert.deepEqual({ ...found, witnesses: [...witnesses], removed: [...removed] }, members, what);
+    // A snapshot sorts the removed ids, which the recorded host listed in the order of their removal.
+    const expected = { ...members, removed: new Set(members.removed) };
+    assert.deepEqual({ ...found, witnesses: [...witnesses], removed: new Set(removed) }, expected, what);
     const shard = shards.find((one) => one.shardId === shardId);
     if (role !== "witness" && shard !== undefined) await checkPairs(host, shard);
   }
