@@ -1,4 +1,4 @@
-/** Checks that the code in the guides compiles against the package, and that the index names each page. */
+/** Checks that the code in the manual compiles against the package, and that the index names each page. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import ts from "typescript";
 import { ROOT, read, textFiles } from "./scan.js";
 
-const guides = textFiles().filter((path) => /^docs\/(start|objects|shards|operate)\/.*\.md$/.test(path));
+const guides = textFiles().filter((path) => /^docs\/(start|objects|shards|operate|reference)\/[^/]*\.md$/.test(path));
 
 /** Files that the guides expect in the reader's own program. */
 const READERS = {
