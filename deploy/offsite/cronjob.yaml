@@ -27,14 +27,14 @@ spec:
               command: ["sh", "-ec"]
               args:
                 - |
-                  drumline backup create --download /work/backup --config /etc/drumline/drumline.yaml --tls-dir /etc/drumline-tls
-                  tar czf /work/backup.tgz -C /work backup
+                  drumline backup create --download /scratch/backup --config /etc/drumline/drumline.yaml --tls-dir /etc/drumline-tls
+                  tar czf /scratch/backup.tgz -C /scratch backup
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: { drop: ["ALL"] }
               volumeMounts:
-                - { name: work, mountPath: /work }
+                - { name: scratch, mountPath: /scratch }
                 - { name: config, mountPath: /etc/drumline, readOnly: true }
                 - { name: tls, mountPath: /etc/drumline-tls, readOnly: true }
           containers:
@@ -43,7 +43,7 @@ spec:
               command: ["sh", "-ec"]
               args:
                 - |
-                  rclone copyto /work/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ).tgz"
+                  rclone copyto /scratch/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ).tgz"
                   rclone delete --min-age 30d --include '*.tgz' "$BUCKET"
               env:
                 - { name: BUCKET, value: "offsite:shop-backups" }
@@ -53,11 +53,11 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities: { drop: ["ALL"] }
               volumeMounts:
-                - { name: work, mountPath: /work, readOnly: true }
+                - { name: scratch, mountPath: /scratch, readOnly: true }
                 - { name: rclone, mountPath: /etc/rclone, readOnly: true }
           volumes:
             # The node needs room for a backup and its archive.
-            - name: work
+            - name: scratch
               emptyDir: {}
             - name: config
               configMap: { name: drumline }

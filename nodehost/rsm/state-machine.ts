@@ -7,7 +7,7 @@
  * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state.
  */
 
-import type { Logger } from "../../shared/env/env.js";
+import type { Env } from "../../shared/env/env.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -175,7 +175,7 @@ export interface OnDiskStateMachine {
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
   /** Called before `open`, so that Drumline's own machines can log a long start. @internal */
-  useHostLogger?(logger: Logger): void;
+  useHostEnv?(env: Pick<Env, "logger" | "now">): void;
 }
 
 /** The disk space of an on-disk machine. */

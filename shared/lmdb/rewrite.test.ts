@@ -87,12 +87,11 @@ test("a copy that fails leaves the file as it is, and says why", async () => {
   await lmdb.close();
 });
 
-test("a long copy logs its progress, and ends after one transaction when it is aborted", async (t) => {
+test("a long copy logs its progress, and ends after one transaction when it is aborted", async () => {
   // The records that are left need two transactions.
   const { directory, content } = await thinned(4, 3);
   const before = sizeOf(directory);
   let nowMs = 0;
-  t.mock.method(performance, "now", () => (nowMs += 5_000));
   const abort = new AbortController();
   const copied: number[] = [];
   const logger: Logger = {
@@ -104,14 +103,15 @@ test("a long copy logs its progress, and ends after one transaction when it is a
     },
     warn: (_, message) => assert.fail(message),
   };
-  const lmdb = await openCheckedLmdb(directory, async (found) => found, { signal: abort.signal, logger });
+  const env = { logger, now: () => (nowMs += 5_000) };
+  const lmdb = await openCheckedLmdb(directory, async (found) => found, { signal: abort.signal, env });
   const [first = 0, ...later] = copied;
   assert.ok(first > 0 && first < content.length && later.length === 0, copied.join());
   assert.deepEqual([contentOf(lmdb), sizeOf(directory)], [content, before]);
   await lmdb.close();
   assert.deepEqual(readdirSync(directory).sort(), ["data.mdb", "lock.mdb"]);
 
-  await (await openCheckedLmdb(directory, async (found) => found, { logger })).close();
+  await (await openCheckedLmdb(directory, async (found) => found, { env })).close();
   assert.deepEqual(copied, [first, first, content.length]);
   assert.ok(sizeOf(directory) < before);
 });

@@ -8,7 +8,7 @@
 import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import type { Logger } from "../env/env.js";
+import type { Env } from "../env/env.js";
 import { errorText } from "../errors.js";
 import { diskSpace } from "../files/real-files.js";
 import { commitLmdb } from "./commit.js";
@@ -28,10 +28,12 @@ const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };
 /** Interval of the log lines that report the progress of a copy. */
 const PROGRESS_MS = 5_000;
 
+export type LogEnv = Pick<Env, "logger" | "now">;
+
 export interface RewriteOptions {
   /** Ends the copy after its current transaction. The file then stays as it is. */
   readonly signal?: AbortSignal | undefined;
-  readonly logger?: Logger | undefined;
+  readonly env?: LogEnv | undefined;
 }
 
 /** What became of a file that was mostly free. */
@@ -80,22 +82,22 @@ export async function rewriteLmdb(
   fileBytes: number,
   options: RewriteOptions,
 ): Promise<LmdbRewrite> {
-  const { signal, logger } = options;
+  const { signal, env } = options;
   const sizes = { fileBytes, usedBytes: pagesOf(db).usedBytes };
   try {
     try {
       await copyRecords(db, directory, sizes, options).finally(() => db.close());
     } catch (error) {
       const stayed = { ...sizes, problem: errorText(error) };
-      if (signal?.aborted) logger?.info(sizes, "the rewrite of a shard's file is canceled; the next start repeats it");
-      else logger?.warn(stayed, "the file of a shard is mostly free, but cannot be rewritten");
+      if (signal?.aborted) env?.logger.info(sizes, "the rewrite of a shard's file is canceled until the next start");
+      else env?.logger.warn(stayed, "the file of a shard is mostly free, but cannot be rewritten");
       return stayed;
     }
     await rename(join(directory, COPY, FILE), join(directory, FILE));
     // Otherwise a power loss could bring the old file back, after commits to the new one.
     const handle = await open(directory, "r");
     await handle.sync().finally(() => handle.close());
-    logger?.info(sizes, "the file of a shard was mostly free, and is rewritten");
+    env?.logger.info(sizes, "the file of a shard was mostly free, and is rewritten");
     return sizes;
   } finally {
     await removeCopy(directory);
@@ -106,13 +108,13 @@ async function copyRecords(
   db: Db,
   directory: string,
   sizes: LmdbRewrite,
-  { signal, logger }: RewriteOptions,
+  { signal, env }: RewriteOptions,
 ): Promise<void> {
   signal?.throwIfAborted();
   const [free, needed] = [(await diskSpace(directory)).freeBytes, sizes.usedBytes + MARGIN_BYTES];
   if (free < needed) throw new Error(`a copy needs ${needed} bytes, and the disk has ${free}`);
-  logger?.info(sizes, "rewriting the file of a shard, which is mostly free; the replica starts afterwards");
-  let loggedMs = performance.now();
+  env?.logger.info(sizes, "rewriting the file of a shard, which is mostly free; the replica starts afterwards");
+  let loggedMs = env?.now() ?? 0;
   const place = join(directory, COPY);
   const copy = await openLmdb<Buffer, Buffer>(place, KEYS);
   try {
@@ -123,9 +125,9 @@ async function copyRecords(
         for (const { key, value } of batch) copy.putSync(key, value, { append: true });
       };
       await commitLmdb(place, () => copy.transaction(append));
-      if (performance.now() - loggedMs < PROGRESS_MS) continue;
-      loggedMs = performance.now();
-      logger?.info({ copied: countOf(copy), records: countOf(db) }, "still rewriting the file of a shard");
+      if (env === undefined || env.now() - loggedMs < PROGRESS_MS) continue;
+      loggedMs = env.now();
+      env.logger.info({ copied: countOf(copy), records: countOf(db) }, "still rewriting the file of a shard");
     }
     const [found, expected] = [countOf(copy), countOf(db)];
     if (found !== expected) throw new Error(`the copy has ${found} records, expected ${expected}`);

@@ -8,7 +8,7 @@
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
-import type { Logger } from "../../../shared/env/env.js";
+import type { LogEnv } from "../../../shared/lmdb/index.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
@@ -30,7 +30,7 @@ export function kvDiskApp(options: KvOptions = {}): App {
 export class KvDisk implements OnDiskStateMachine {
   readonly #directory: string;
   readonly #options: KvOptions;
-  #logger: Logger | undefined;
+  #env: LogEnv | undefined;
   #table: PairTable | undefined;
 
   constructor(directory: string, options: KvOptions = {}) {
@@ -39,12 +39,12 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  useHostLogger(logger: Logger): void {
-    this.#logger = logger;
+  useHostEnv(env: LogEnv): void {
+    this.#env = env;
   }
 
   async open(signal?: AbortSignal): Promise<number> {
-    const table = await PairTable.open(this.#directory, { signal, logger: this.#logger });
+    const table = await PairTable.open(this.#directory, { signal, env: this.#env });
     this.#table = table;
     return table.index;
   }

@@ -5,7 +5,7 @@
  * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. Once a read has
  * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
  */
-import type { Logger } from "../../../shared/env/env.js";
+import type { Env } from "../../../shared/env/env.js";
 import { isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
@@ -37,7 +37,7 @@ interface Opened {
 
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
   readonly #options: DiskOptions;
-  #logger: Logger | undefined;
+  #env: Pick<Env, "logger" | "now"> | undefined;
   #disk: DiskStore | undefined;
   /** Undefined unless the state is complete. */
   #mirror: DiskMirror | undefined;
@@ -61,13 +61,13 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#mirror !== undefined && this.#disk?.hasFreePages === true;
   }
 
-  useHostLogger(logger: Logger): void {
-    this.#logger = logger;
+  useHostEnv(env: Pick<Env, "logger" | "now">): void {
+    this.#env = env;
   }
 
   async open(signal: AbortSignal): Promise<number> {
     const { directory, cache, inTurn, openLmdb } = this.#options;
-    const open = openLmdb ?? lmdbOpener({ inTurn, signal, logger: this.#logger });
+    const open = openLmdb ?? lmdbOpener({ inTurn, signal, env: this.#env });
     this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), open);
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
