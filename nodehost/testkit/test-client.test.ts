@@ -43,6 +43,11 @@ async function useData(t: TestContext, drumline: ObjectClient): Promise<void> {
   await room.invite("bob");
   assert.equal(await drumline.exists("room", "a", { timeoutMs: HANG_MS }), true);
   await assert.rejects(drumline.exists(Closed, "a"), { code: "DL_ERR_NOT_AUTHORIZED" });
+  assert.equal(await drumline.exists(Room, "a", { caller: "bob" }), true);
+  assert.equal(await drumline.exists(Room, "b", { caller: "ann" }), false);
+  await assert.rejects(drumline.exists(Room, "b", { caller: "bob" }), { message: /refuses exists of "b" to bob/ });
+  await assert.rejects(drumline.exists("rom", "a", { caller: "ann" }), /there is no object "rom"/);
+  await assert.rejects(drumline.exists(Room, "a", { caller: "" }), { code: "DL_ERR_INVALID_ARGUMENT" });
   assert.deepEqual(await all(drumline.keys("room", { timeoutMs: HANG_MS })), ["a"]);
   assert.deepEqual(await drumline.keys(Room).next(), { value: "a", done: false });
   assert.deepEqual(await all(drumline.find<Room>("room", "bySize")), [{ key: "a", value: 2 }]);

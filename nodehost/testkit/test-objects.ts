@@ -8,6 +8,7 @@ import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
 import type { ClientCallOptions } from "../../shared/client/index.js";
 import { Administration } from "../../shared/client/objects/administration.js";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
+import { callerOfExists, existsFor } from "../../shared/client/objects/exists.js";
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
 import type { ObjectClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
@@ -299,12 +300,17 @@ export class TestObjects extends Administration implements ObjectClient {
     });
   }
 
-  /** Resolves to true if the object exists. `authorize` is asked as for a client without a name. */
-  async exists(definition: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean> {
+  /** Resolves to true if the object exists. `authorize` is asked as for a client without a name, or for `options.caller`. */
+  async exists(
+    definition: string | ObjectDefinition,
+    key: string,
+    options?: ClientCallOptions & { readonly caller?: string | undefined },
+  ): Promise<boolean> {
     checkKey(key);
-    this.#check.names(options);
+    const caller = callerOfExists(options, this.#check);
     await this.#ready(options?.signal);
     const type = nameOf(definition);
+    if (caller !== undefined) return await existsFor(this.#route(caller), SHARD, { type, key }, options?.signal);
     this.#replica.admission.admitListing(type, undefined);
     return this.#machine.find(type, key) !== undefined && this.#replica.reads.leftOut("keys", type)?.(key) !== true;
   }

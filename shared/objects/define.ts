@@ -125,7 +125,8 @@ export function defineObject<
         migrate?(state: OlderValue, from: number, object: { readonly key: string }): NoInfer<State>;
         /**
          * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`,
-         * `find` and `exists` ask with key "", name "keys" and the initial state.
+         * `find` and `exists` ask with key "", name "keys" and the initial state. `exists` with a `caller` asks
+         * with the key, name "exists" and the state of the object.
          */
         authorize?(
           caller: string | undefined,

@@ -247,7 +247,7 @@ export interface Hooks<State, Collections = unknown> {
   migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
    * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`, `find` and
-   * `exists` ask with key "" and name "keys". Hosts always pass `context`.
+   * `exists` ask with key "" and name "keys"; `exists` with a `caller` asks with the key and name "exists". Hosts always pass `context`.
    */
   authorize?(
     caller: string | undefined,

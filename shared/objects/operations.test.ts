@@ -20,7 +20,7 @@ test("only the operations that pass authorize or tell nothing are open to role d
   );
   assert.deepEqual(
     namesWith(({ isOpenToBrowsers }) => isOpenToBrowsers === true),
-    ["follow"],
+    ["follow", "exists"],
   );
   for (const name of ["", "constructor", "__proto__"]) assert.equal(operationSpec(name), undefined);
 });

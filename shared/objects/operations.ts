@@ -503,6 +503,8 @@ export const OPERATIONS = {
     isOpenToBrowsers: true,
     parse: parseFollow,
   }),
+  /** `exists` in the name of a user, for which a web server needs only role web. Hosts before 0.5 lack it. */
+  exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
   /** A call that an effect makes. The operation returns the object's answer. */
   inside: operation<InsideMessage, unknown>({
     role: "admin",

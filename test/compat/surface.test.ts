@@ -66,6 +66,7 @@ const WIDER_BY_PARAMETER = [
 
 /** One more property, which may be left out. shared/web/react/index.test.ts compiles a result with a plain Error. */
 const MORE_OPTIONAL = [
+  /^\w+\.exists\(options\): ClientCallOptions is removed$/,
   /^(Watch|Follow)Result\.error: (Error is removed|may also be Error & \{ readonly code\?: [^;]*; \})$/,
 ];
 

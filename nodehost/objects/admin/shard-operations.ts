@@ -82,6 +82,7 @@ export interface Operated {
   readonly reads: {
     find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
     follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+    exists(object: Operations["exists"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
   };
 }
 
@@ -120,6 +121,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   methods: { work: "control", onHost: ({ app }, host) => host.methodsOf(app) },
   find: { work: "find", answer: (request, { reads, call, options }) => reads.find(request, call, options) },
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
+  exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
   // The inbox asks the gate itself, because a draining shard still takes its own messages.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },

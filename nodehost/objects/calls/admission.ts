@@ -14,6 +14,7 @@ import { type Method, publicNames, type Subject } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { AnswerKind } from "../state/outcome.js";
+import type { Stored } from "../state/stored-object.js";
 import { FollowRead } from "./follow-reads.js";
 import { Rights, readOnly } from "./rights.js";
 import { UnknownMethod } from "./rollout.js";
@@ -73,6 +74,15 @@ export class Admission {
     const definition = this.definition(type);
     const initial = readOnly(() => stateOf(undefined, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
+  }
+
+  /** Throws unless the caller may learn whether this object exists. */
+  admitExists({ type, key }: Pick<Call, "type" | "key">, caller: string | undefined, stored: Stored | undefined): void {
+    const definition = this.definition(type);
+    const refusal = tooNew("query", stored, definition);
+    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    const state = readOnly(() => stateOf(stored, definition, this.#replica.machine.level));
+    this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
   /** Throws if the caller may not follow the collection, whatever the state is. */

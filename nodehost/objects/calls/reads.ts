@@ -1,5 +1,5 @@
 /**
- * Everything that reads objects for a caller: queries, watches, `keys`, `find` and `follow`. Any replica serves them.
+ * Everything that reads objects for a caller: queries, watches, `keys`, `find`, `exists` and `follow`. Any replica serves them.
  *
  * Invariant: an answer is made in one synchronous step, after a read point, and only if the gate lets it run then.
  */
@@ -153,6 +153,15 @@ export class Reads {
       if (!("next" in answer)) return answer;
       request = answer.next;
     }
+  }
+
+  exists(object: ObjectName, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const answer = (machine: ShardMachine): ObjectAnswer => {
+      const stored = machine.find(object.type, object.key);
+      this.#parts.admission.admitExists(object, caller, stored);
+      return { value: encodeValue(stored !== undefined, "exists"), index: machine.index };
+    };
+    return this.read("query", options, answer, object);
   }
 
   follow(followed: PageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {

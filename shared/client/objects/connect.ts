@@ -32,7 +32,7 @@ import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js"
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower } from "./data-calls.js";
-import { isListed } from "./exists.js";
+import { callerOfExists, existsFor, isListed } from "./exists.js";
 import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
 import type { Links } from "./inspect.js";
@@ -159,10 +159,18 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     });
   }
 
-  async exists(type: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean> {
+  async exists(
+    type: string | ObjectDefinition,
+    key: string,
+    options?: ClientCallOptions & { readonly caller?: string | undefined },
+  ): Promise<boolean> {
     checkKey(key);
-    this.#check.names(options, CALL_OPTIONS);
+    const caller = callerOfExists(options, this.#check);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    if (caller !== undefined) {
+      const route = routeFor(caller, this.#shards, timeoutMs);
+      return await existsFor(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
+    }
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     for (;;) {
       const shardId = await this.#shardOf(key);

@@ -1,8 +1,42 @@
 /**
- * `exists`: a listing of keys that begins just before the one in question. So hosts of every version answer it, and it
- * cannot differ from `keys` in its rights, or about an object that has expired.
+ * `exists`. In the client's own name it is a listing of keys that begins just before the key, so it cannot differ from
+ * `keys` in its rights. In the name of a user it is an operation, which asks `authorize` about that one object.
  */
+import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
+import { isOpError, OpError } from "../../errors.js";
+import { type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectListing } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import type { DataRoute } from "./data-calls.js";
+import { callerIn } from "./object-options.js";
+
+const OPTIONS = { ...CALL_OPTIONS, caller: true } as const;
+
+/** Checks the options of `exists`. Version 0.4 ignored `caller`, so a value that is not a string only gets a warning. */
+export function callerOfExists(options: object | undefined, check: OptionCheck): string | undefined {
+  check.names(options, OPTIONS);
+  if (typeof Object(options).caller === "string") return callerIn(options);
+  if ("caller" in Object(options)) check.ignores("a caller of exists that is not a string, and asks in its own name");
+  return undefined;
+}
+
+/** Asks in the name of the route's caller. */
+export async function existsFor(
+  route: DataRoute,
+  shardId: ShardId,
+  object: Operations["exists"][0],
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  try {
+    const { value } = await route.call({ ...operationCall(shardId, "exists", object), caller: route.caller }, signal);
+    return decodeValue(value) === true;
+  } catch (error) {
+    // Key and caller are checked, and an unknown type has a reason. So only a host without the operation says this.
+    if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT" || error.reason !== undefined) throw error;
+    throw new OpError("DL_ERR_VERSION", "caller of exists needs hosts of version 0.5 or later", { cause: error });
+  }
+}
 
 type List = (range: Pick<ObjectListing, "after" | "limit">) => Promise<readonly string[]>;
 

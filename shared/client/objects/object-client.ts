@@ -53,7 +53,8 @@ export interface ObjectClient {
 
   /**
    * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
-   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`.
+   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`. With the option `caller`
+   * it is asked in that user's name, with this key, the name "exists" and the state of the object.
    *
    * @example
    * ```ts
@@ -64,7 +65,11 @@ export interface ObjectClient {
    * if (!(await drumline.exists(Account, "alice"))) console.log("no such account");
    * ```
    */
-  exists(type: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean>;
+  exists(
+    type: string | ObjectDefinition,
+    key: string,
+    options?: ClientCallOptions & { readonly caller?: string | undefined },
+  ): Promise<boolean>;
 
   /**
    * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
