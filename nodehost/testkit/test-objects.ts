@@ -37,7 +37,7 @@ import {
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
-import { checkKeysOptions, type OnSlip, Slips, splitCaller } from "../../shared/objects/slips.js";
+import { checkKeysOptions, type OnWarning, CallWarnings, splitCaller } from "../../shared/objects/call-warnings.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
@@ -98,7 +98,7 @@ export class TestObjects extends Administration implements ObjectClient {
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
-  readonly #slips = new Slips();
+  readonly #warnings = new CallWarnings();
   readonly #check = new OptionCheck("TestObjects");
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
@@ -285,8 +285,8 @@ export class TestObjects extends Administration implements ObjectClient {
   /** The same for `for await`, as a client yields them. It warns if `authorize` would refuse that client. */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
-    const onSlip = this.#slips.at(this.keys);
-    checkKeysOptions(options, Object.keys(CALL_OPTIONS), onSlip);
+    const onWarning = this.#warnings.at(this.keys);
+    checkKeysOptions(options, Object.keys(CALL_OPTIONS), onWarning);
     const type = nameOf(definition);
     const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
@@ -295,7 +295,7 @@ export class TestObjects extends Administration implements ObjectClient {
       try {
         this.#replica.admission.admitListing(type, undefined);
       } catch (error) {
-        onSlip(`TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`);
+        onWarning(`TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`);
       }
     });
   }
@@ -325,14 +325,14 @@ export class TestObjects extends Administration implements ObjectClient {
     index: Name,
     options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    const hits = this.#find({ type: nameOf(definition), index }, options, this.#slips.at(this.find));
+    const hits = this.#find({ type: nameOf(definition), index }, options, this.#warnings.at(this.find));
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
-  async *#find(target: { type: string; index: string }, options: { caller?: string | undefined }, onSlip: OnSlip) {
-    const { caller, others } = splitCaller(options, onSlip);
+  async *#find(target: { type: string; index: string }, options: { caller?: string | undefined }, onWarning: OnWarning) {
+    const { caller, others } = splitCaller(options, onWarning);
     await this.#started;
-    yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onSlip);
+    yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onWarning);
   }
 
   /** Yields the appended rows of a collection, as a client's `follow` does for `options.caller`. */
@@ -342,7 +342,7 @@ export class TestObjects extends Administration implements ObjectClient {
     collection: Name,
     options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    const { caller, others } = splitCaller(options, this.#slips.at(this.follow));
+    const { caller, others } = splitCaller(options, this.#warnings.at(this.follow));
     const transport = follower(this.#route(caller), async () => SHARD);
     const rows = followIn(transport, { type: nameOf(definition), key, collection }, positionOf(others), {
       hasEnded: () => this.#closing.signal.aborted,

@@ -1,6 +1,6 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
-import { checkStamp } from "../../../shared/client/objects/timer-transfer.js";
+import { checkProvenance } from "../../../shared/client/objects/timer-transfer.js";
 import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
@@ -108,7 +108,7 @@ export function importedAlarmProvenance(
 }
 
 function importedProvenance(object: Imported, given: Plain, oldSeed: string, what: string): Provenance | undefined {
-  const { version = object.version, seed = oldSeed } = checkStamp(given["version"], given["seed"], what);
+  const { version = object.version, seed = oldSeed } = checkProvenance(given["version"], given["seed"], what);
   return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 

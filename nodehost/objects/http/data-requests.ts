@@ -12,7 +12,7 @@ import { findIn } from "../../../shared/objects/find.js";
 import { followIn, pageAt, positionOf, type Start } from "../../../shared/objects/follow.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import type { OnSlip } from "../../../shared/objects/slips.js";
+import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
@@ -48,7 +48,7 @@ export async function findJson(
   route: DataRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,
-  onWarning: OnSlip,
+  onWarning: OnWarning,
 ): Promise<string> {
   const options = optionsIn(call);
   countOf(Object(options).limit, "limit of find", LIMITS.objectListMax);

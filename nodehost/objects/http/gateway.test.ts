@@ -140,7 +140,7 @@ test("objects behind certificates and tokens", async (t) => {
   await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
   await t.test("find and follow pass authorize, over HTTP and gRPC", (inner) => findAndFollow(inner, opened));
-  await t.test("follow takes cursors, last and untilRemoved, and find warns of slips", () => followOptions(opened));
+  await t.test("follow takes cursors, last and untilRemoved, and find warns of mistakes", () => followOptions(opened));
   await t.test("a watch is a stream of events, which ends with its token", () => events(opened));
 });
 

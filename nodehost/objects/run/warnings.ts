@@ -3,7 +3,7 @@
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { isUnread } from "../../../shared/env/fallback-logger.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
-import { callSiteOf, Slips, warnProcess, withPlace } from "../../../shared/objects/slips.js";
+import { callSiteOf, CallWarnings, warnProcess, withPlace } from "../../../shared/objects/call-warnings.js";
 import type { Plain } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
@@ -37,9 +37,9 @@ export interface UsedCollection {
 
 type Callee = (...args: never) => unknown;
 
-/** Warns about calls of a collection that are valid and probably mistakes (shared/objects/slips.ts). */
+/** Warns about calls of a collection that are valid and probably mistakes (shared/objects/call-warnings.ts). */
 export class RowWarnings {
-  readonly #given = new Slips();
+  readonly #given = new CallWarnings();
   readonly #logger: Logger;
   /** Rows that `follow` misses are looked for. It costs a read for each `set`, so only tests do it. */
   readonly checksLateRows: boolean;

@@ -23,7 +23,7 @@ import type { Message } from "../../objects/message.js";
 import { type ObjectShardStatus, type Operate, operateWith } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
-import { checkKeysOptions, type OnSlip, Slips } from "../../objects/slips.js";
+import { checkKeysOptions, type OnWarning, CallWarnings } from "../../objects/call-warnings.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../web/gateway/attach.js";
@@ -102,7 +102,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   readonly #route: Route;
   readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
   readonly #check = new OptionCheck("ObjectClient");
-  readonly #slips = new Slips();
+  readonly #warnings = new CallWarnings();
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
@@ -185,7 +185,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   }
 
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
-    if (options !== undefined) checkKeysOptions(options, Object.keys(CALL_OPTIONS), this.#slips.at(this.keys));
+    if (options !== undefined) checkKeysOptions(options, Object.keys(CALL_OPTIONS), this.#warnings.at(this.keys));
     return this.#keys(definition, options);
   }
 
@@ -227,14 +227,14 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
     // The place of the call is known only here: a generator runs later.
-    const hits = this.#find(type, index, options, this.#slips.at(this.find));
+    const hits = this.#find(type, index, options, this.#warnings.at(this.find));
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
-  async *#find(type: ObjectDefinition | string, index: string, options: unknown, onSlip: OnSlip) {
+  async *#find(type: ObjectDefinition | string, index: string, options: unknown, onWarning: OnWarning) {
     const shards = finders(this.#route, await this.#shardIds(), this.#successors);
     const rounds = roundsWithin(this.#timeoutMs);
-    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options, onSlip);
+    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options, onWarning);
   }
 
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(

@@ -14,7 +14,7 @@ import {
   sizeOfParts,
 } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";
-import { warnProcess } from "../../objects/slips.js";
+import { warnProcess } from "../../objects/call-warnings.js";
 import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
@@ -23,7 +23,7 @@ import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kin
 import { lostRows, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
 import { NO_SUCCESSORS, pagesOfEach } from "./successors.js";
-import { checkStamp, TimerImport } from "./timer-transfer.js";
+import { checkProvenance, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
 
@@ -367,7 +367,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   }
   const exact = encodeWith(value, "state", EXACT);
   const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
-  const { version: wakeVersion, seed: wakeSeed } = checkStamp(
+  const { version: wakeVersion, seed: wakeSeed } = checkProvenance(
     given.wakeVersion,
     given.wakeSeed,
     `the alarm of ${what}`,

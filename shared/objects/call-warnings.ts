@@ -1,14 +1,14 @@
 /**
- * Warnings about slips: calls that are valid, and probably not what their author meant. They keep their meaning.
+ * Warnings about calls that are valid, but probably not what their author meant. The calls keep their meaning.
  *
- * Invariant: the text of a slip has no keys or values, which may be private, and would make each warning a new one.
+ * Invariant: the text of a warning has no keys or values, which may be private, and would make each warning a new one.
  */
 
 /** Limits the memory for a program that makes its calls from generated code. */
 const WARNINGS_MAX = 100;
 
-/** Takes the text of a slip. */
-export type OnSlip = (text: string) => void;
+/** Takes the text of a warning. */
+export type OnWarning = (text: string) => void;
 
 /** The stack at a call. Its text is made only when it is read. */
 export interface CallSite {
@@ -33,7 +33,7 @@ export function warnProcess(text: string): void {
 }
 
 /** Remembers the warnings that were given. */
-export class Slips {
+export class CallWarnings {
   readonly #given = new Set<string>();
 
   isNew(warning: string): boolean {
@@ -42,8 +42,8 @@ export class Slips {
     return true;
   }
 
-  /** Returns the function for the slips of the present call of `callee`. It warns once for each place. */
-  at(callee: (...args: never) => unknown): OnSlip {
+  /** Returns the function that warns about the present call of `callee`, once for each call site. */
+  at(callee: (...args: never) => unknown): OnWarning {
     const site = callSiteOf(callee);
     return (text) => {
       const warning = withPlace(text, site);
@@ -53,28 +53,28 @@ export class Slips {
 }
 
 /** `keys` has no conditions, so it yields all keys whatever it is given. `known` are the names of its options. */
-export function checkKeysOptions(options: unknown, known: readonly string[], onSlip: OnSlip): void {
+export function checkKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
   if (options === undefined || options === null) return;
   const remedy = "it yields all keys of the type; to select objects, use find with an index";
   if (typeof options !== "object") {
-    onSlip(`keys ignores its second argument, which is not an object with options: ${remedy}`);
+    onWarning(`keys ignores its second argument, which is not an object with options: ${remedy}`);
     return;
   }
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || known.includes(name)) continue;
     const choice = known.length === 0 ? "" : ` (${known.join(", ")})`;
-    onSlip(`keys ignores ${JSON.stringify(name)}, which is not an option${choice}: ${remedy}`);
+    onWarning(`keys ignores ${JSON.stringify(name)}, which is not an option${choice}: ${remedy}`);
   }
 }
 
 /** Separates the option `caller` of `TestObjects` from those of a client, which would refuse anything but an object. */
 export function splitCaller(
   options: { readonly caller?: string | undefined },
-  onSlip: OnSlip,
+  onWarning: OnWarning,
 ): { readonly caller: string | undefined; readonly others: object } {
   const { caller, ...others } = options;
   if (typeof options !== "object" || Symbol.iterator in options) {
-    onSlip("TestObjects ignores options that are not a plain object, and a client refuses them");
+    onWarning("TestObjects ignores options that are not a plain object, and a client refuses them");
   }
   return { caller, others };
 }

@@ -1,11 +1,11 @@
-/** Finds the conditions of `find` that are valid and probably slips. They have passed the checks of find.ts. */
+/** Finds the conditions of `find` that are valid but probably mistakes. They have passed the checks of find.ts. */
 import { decodeIndexValue, encodeIndexValue, type IndexValue } from "./order.js";
 import type { Plain } from "./value.js";
 
 const SELECTING = ["equals", "prefix", "from", "to"];
 
-/** The slips that the conditions show by themselves. */
-export function* slipsOfConditions(conditions: Plain): Iterable<string> {
+/** Warnings that need only the conditions. */
+export function* warningsOfConditions(conditions: Plain): Iterable<string> {
   const { from, to } = conditions;
   const selectsAll = SELECTING.every((name) => conditions[name] === undefined);
   for (const name of SELECTING) {
@@ -21,7 +21,7 @@ export function* slipsOfConditions(conditions: Plain): Iterable<string> {
 }
 
 /** The conditions whose shape none of these places of the index has. An index may mix shapes. */
-export function* slipsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
+export function* warningsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;
   if (example === undefined) return;

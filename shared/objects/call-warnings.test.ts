@@ -1,4 +1,4 @@
-/** Conditions that are probably slips keep their meaning, and warn once with the place of the call. */
+/** Conditions that are probably mistakes keep their meaning, and warn once with the place of the call. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { open } from "../../deploy/server/index.js";
@@ -32,7 +32,7 @@ const Order = defineObject("order", {
   },
 });
 
-const HERE = /\(called at .*slips\.test\.[jt]s:\d+:\d+\)?\)$/;
+const HERE = /\(called at .*call-warnings\.test\.[jt]s:\d+:\d+\)?\)$/;
 
 function warningsOf(t: TestContext): string[] {
   const warnings: string[] = [];
