@@ -18,6 +18,7 @@ import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { CallWarnings, checkKeysOptions, type OnWarning, splitCaller } from "../../shared/objects/call-warnings.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
@@ -37,7 +38,6 @@ import {
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
-import { checkKeysOptions, type OnWarning, CallWarnings, splitCaller } from "../../shared/objects/call-warnings.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
@@ -295,7 +295,9 @@ export class TestObjects extends Administration implements ObjectClient {
       try {
         this.#replica.admission.admitListing(type, undefined);
       } catch (error) {
-        onWarning(`TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`);
+        onWarning(
+          `TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`,
+        );
       }
     });
   }
@@ -329,7 +331,11 @@ export class TestObjects extends Administration implements ObjectClient {
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
-  async *#find(target: { type: string; index: string }, options: { caller?: string | undefined }, onWarning: OnWarning) {
+  async *#find(
+    target: { type: string; index: string },
+    options: { caller?: string | undefined },
+    onWarning: OnWarning,
+  ) {
     const { caller, others } = splitCaller(options, onWarning);
     await this.#started;
     yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onWarning);

@@ -6,13 +6,13 @@ import type { Successors } from "../../../shared/client/objects/successors.js";
 import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { countOf } from "../../../shared/objects/collection.js";
 import { cursorOf, readCursor } from "../../../shared/objects/cursor.js";
 import { findIn } from "../../../shared/objects/find.js";
 import { followIn, pageAt, positionOf, type Start } from "../../../shared/objects/follow.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 

@@ -2,8 +2,8 @@
 
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { isUnread } from "../../../shared/env/fallback-logger.js";
+import { CallWarnings, callSiteOf, warnProcess, withPlace } from "../../../shared/objects/call-warnings.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
-import { callSiteOf, CallWarnings, warnProcess, withPlace } from "../../../shared/objects/call-warnings.js";
 import type { Plain } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";

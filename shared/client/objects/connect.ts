@@ -9,6 +9,7 @@ import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
+import { CallWarnings, checkKeysOptions, type OnWarning } from "../../objects/call-warnings.js";
 import {
   checkKey,
   isObjectDefinition,
@@ -23,7 +24,6 @@ import type { Message } from "../../objects/message.js";
 import { type ObjectShardStatus, type Operate, operateWith } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
-import { checkKeysOptions, type OnWarning, CallWarnings } from "../../objects/call-warnings.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../web/gateway/attach.js";

@@ -135,7 +135,13 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
   if (bytes.length > LIMITS.objectCallBytesMax) {
     throw invalid(`the arguments of ${what} have ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
   }
-  return { name, time: timeOf(time, `the time of ${what}`), command, args: bytes, ...checkProvenance(version, seed, what) };
+  return {
+    name,
+    time: timeOf(time, `the time of ${what}`),
+    command,
+    args: bytes,
+    ...checkProvenance(version, seed, what),
+  };
 }
 
 /** The version and seed of a timer or alarm, as far as they are given. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -144,7 +150,8 @@ export function checkProvenance(version: unknown, seed: unknown, what: string): 
   if (typeof version === "number" && Number.isSafeInteger(version) && version >= 1) provenance.version = version;
   else if (isGiven(version))
     throw invalid(`the version of ${what} is ${shown(version)}, expected a whole number from 1`);
-  if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed()) provenance.seed = seed;
+  if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed())
+    provenance.seed = seed;
   else if (isGiven(seed))
     throw invalid(`the seed of ${what} is ${shown(seed)}, expected the string that the export wrote, or none`);
   return provenance;

@@ -3,6 +3,7 @@
 import { invalid } from "../../codec/arguments.js";
 import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
+import { warnProcess } from "../../objects/call-warnings.js";
 import { checkState, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
@@ -14,7 +15,6 @@ import {
   sizeOfParts,
 } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";
-import { warnProcess } from "../../objects/call-warnings.js";
 import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
