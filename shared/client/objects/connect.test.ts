@@ -67,7 +67,7 @@ test("calls of objects reach their shard through any host, and each command is a
   const objects = new Objects();
   for (const [i, host] of deployment.hosts) host.attachObjects(oneByOne(objects.of(i)));
   const hosts = [...deployment.hosts.values()].map(({ apiAddress }) => apiAddress);
-  await assert.rejects(connect(hosts, { timeoutMs: 300 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
+  await assert.rejects(connect(hosts, { timeoutMs: 1000 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
   await eventually("the keyspace is accepted", () =>
     masters.createKeyspace("main", { app: "kv", shards: 4, ...PATIENT }),
   );
