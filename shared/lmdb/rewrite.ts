@@ -28,7 +28,7 @@ const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };
 /** Interval of the log lines that report the progress of a copy. */
 const PROGRESS_MS = 5_000;
 
-export type LogEnv = Pick<Env, "logger" | "now">;
+type LogEnv = Pick<Env, "logger" | "now">;
 
 export interface RewriteOptions {
   /** Ends the copy after its current transaction. The file then stays as it is. */

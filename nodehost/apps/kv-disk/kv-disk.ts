@@ -8,7 +8,7 @@
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
-import type { LogEnv } from "../../../shared/lmdb/index.js";
+import type { Env } from "../../../shared/env/env.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
@@ -30,7 +30,7 @@ export function kvDiskApp(options: KvOptions = {}): App {
 export class KvDisk implements OnDiskStateMachine {
   readonly #directory: string;
   readonly #options: KvOptions;
-  #env: LogEnv | undefined;
+  #env: Pick<Env, "logger" | "now"> | undefined;
   #table: PairTable | undefined;
 
   constructor(directory: string, options: KvOptions = {}) {
@@ -39,7 +39,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  useHostEnv(env: LogEnv): void {
+  useHostEnv(env: Pick<Env, "logger" | "now">): void {
     this.#env = env;
   }
 
