@@ -33,14 +33,14 @@ await works("the end of a removed object", () => items.next());
 await drumline.close();
 
 drumline = await deploy(2);
-await works("migrated rows", () => booking("a").items());
+await works("migrated rows", () => booking("a").amounts());
 await booking("a").add(50);
 await works("a migrated state", () => booking("a").seen());
 await works("an index with a new version", () => all(drumline.find("booking", "total")));
 await drumline.close();
 
 drumline = await deploy(1);
-await works("an unchanged object after a rollback", () => booking("b").items());
+await works("an unchanged object after a rollback", () => booking("b").amounts());
 await fails("a changed object after a rollback", () => booking("a").add(1));
 await works("an index that kept its version", () => all(drumline.find("booking", "on")));
 await drumline.close();

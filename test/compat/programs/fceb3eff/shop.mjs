@@ -36,7 +36,7 @@ export function defineBooking(version) {
     queries: {
       on: ({ state }) => state.on,
       seen: ({ state }) => state.seen,
-      items: ({ collections }) => collections.items.list({ limit: 10 }),
+      amounts: ({ collections }) => collections.items.list({ limit: 10 }),
     },
     effects: {
       mail: {
