@@ -13,6 +13,7 @@ import type { NodeHost, SessionState } from "../../nodehost/index.js";
 import { SnapshotParser } from "../../nodehost/rsm/snapshot-parser.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { portAbove } from "../../shared/codec/host-port.js";
+import { isOpError } from "../../shared/errors.js";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, insist } from "../kit/wait.js";
@@ -145,12 +146,20 @@ for (const release of releases()) {
     );
     for (const { host, recorded } of hosts) await checkHost(host, recorded, recording);
     await checkAnswers(top, masters, recording.masters);
-    const propose = (shardId: number, command: Uint8Array, session?: SessionState) => {
-      const holds = hosts.find(({ recorded }) =>
+    const propose = async (shardId: number, command: Uint8Array, session?: SessionState) => {
+      const holders = hosts.filter(({ recorded }) =>
         recorded.replicas.some((replica) => replica.shardId === shardId && replica.role !== "witness"),
       );
       const options = { timeoutMs: 60_000, ...(session && { session }) };
-      return insist(async () => holds?.client.propose(shardId, command, options));
+      for (const { client } of holders) {
+        try {
+          return await insist(() => client.propose(shardId, command, options));
+        } catch (error) {
+          // After a start, a replica on disk has only the results in its newest snapshot. The exporting one has all.
+          if (!isOpError(error) || error.code !== "DL_ERR_SESSION_RESULT_LOST") throw error;
+        }
+      }
+      return undefined;
     };
     for (const { session, command, value } of recording.proposals) {
       const answer = await propose(session.shardId, Buffer.from(command, "base64"), session);
