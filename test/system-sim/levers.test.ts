@@ -259,6 +259,10 @@ test("the second spare replaces a dead master during a repair, and the masters t
   system.start(spare.number);
   await run.until("it has the place", () => roleOf(spare.address) === "voter");
   assert.deepEqual([roleOf(dead.address), run.master.members().length], [undefined, 3]);
+  // A master that has not applied the promotion counts two voters, and needs both.
+  await run.until("all masters know it", () =>
+    [...system.masters.values()].every(({ store }) => store.host.getShardInfo(0).membership?.voters.size === 3),
+  );
   await run.failOver();
   await run.whole();
   await run.calm();
