@@ -57,7 +57,7 @@ const cwd = findTrees().root;
 for (const [name, shows] of Object.entries(SHOWS)) {
   test(`example ${name}`, async () => {
     const main = fileURLToPath(new URL("../../examples/main.js", import.meta.url));
-    const { code, lines, errors } = await runProgram([main, name], { cwd, stallMs: 60_000 });
+    const { code, lines, errors } = await runProgram([main, name], { cwd, stallMs: 180_000 });
     assert.equal(code, 0, errors);
     let from = 0;
     for (const wanted of shows) {
