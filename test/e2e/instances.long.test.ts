@@ -1,6 +1,6 @@
 /**
  * `drumline nodehost --instances`: one command runs several hosts on one machine, restarts one that ends, and stops all
- * with one signal. Instances can be added to a data directory of the released build, which can then run each of them.
+ * with one signal. Instances can be added to a data directory of the released build, which can then run all of them.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
@@ -119,10 +119,7 @@ test("one command runs, watches and stops all hosts of a machine", async (t) => 
 
   const fewer = new Command(t, { cluster, program: MAIN, data });
   await assert.rejects(fewer.process.ready(), new RegExp(`host drain ${second.hostId}`));
-  const places = [data, join(data, "instances", "2")];
-  const back = await Promise.all(places.map((place) => start(old, place)));
-  assert.deepEqual(
-    back.map(([, { hostId }]) => hostId),
-    [first.hostId, second.hostId],
-  );
+  const [back] = await start(old, data, "--instances", "2");
+  await limit.until("the released build runs both", () => back.of(1) !== undefined && back.of(2) !== undefined);
+  assert.deepEqual([back.of(1)?.hostId, back.of(2)?.hostId], [first.hostId, second.hostId]);
 });
