@@ -157,7 +157,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
   {
     folder: "nodehost/apps/kv-disk/",
-    may: [...PURE, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
+    may: [...PURE, ...PORTS, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
     packages: [...NODE, "lmdb"],
   },
   { folder: "nodehost/objects/", may: OBJECTS_HOST, packages: NODE },
