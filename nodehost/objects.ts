@@ -10,6 +10,7 @@ export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export {
   type Collection,
   type CollectionDefinition,
+  type Migration,
   collection,
   type ListOptions,
   type ReadonlyCollection,

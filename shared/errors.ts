@@ -258,8 +258,10 @@ const ERROR_REASONS = [
   "unknownHere",
   /** The type, method, collection or index does not exist, and asking other hosts does not help. */
   "unknownEverywhere",
-  /** Other hosts have the type or method, and this one does not. */
+  /** Other hosts have the type, the method or the caller's version, and this one does not. */
   "deploying",
+  /** A newer version of the application than this host's has written the object. */
+  "tooNew",
   /** The host is too old for this operation on a shard. */
   "unknownOperation",
   /** A command was watched, or called without a call id. */

@@ -3,6 +3,8 @@
  * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
  */
 
+import { defaultAfterCreation } from "../db/index.js";
+import { REPEATED_IDS } from "../../shared/objects/message.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
@@ -178,6 +180,7 @@ export async function resumeCopy({ env, master, view }: OrderContext, request: R
   const reason = auditText(request);
   const plan = [
     `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
+    REPEATED_IDS,
   ];
   if (promoteAs !== "") plan.push(...promotionLines(view.db, name, promoteAs));
   if (request.dryRun) return { plan };
@@ -190,16 +193,14 @@ export async function resumeCopy({ env, master, view }: OrderContext, request: R
   return { plan };
 }
 
-function promotionLines({ keyspaces }: MasterView, name: string, promoteAs: string): string[] {
+function promotionLines(db: MasterView, name: string, promoteAs: string): string[] {
+  const { keyspaces } = db;
   checkName(promoteAs);
   if (promoteAs !== name && keyspaces.has(promoteAs)) {
     const what = `keyspace ${promoteAs} already exists: delete it first, with drumline keyspace delete ${promoteAs}`;
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", what);
   }
-  const others = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true).map((other) => other.name);
-  const clients =
-    others.length === 0
-      ? "clients that name no keyspace find it"
-      : `beside ${others.sort().join(", ")}, so every new client must name its keyspace`;
-  return [`it becomes the ordinary keyspace ${promoteAs}, ${others.length === 0 ? "and " : ""}${clients}`];
+  const isOnly = [...keyspaces.values()].every(({ isCopy }) => isCopy === true);
+  const clients = isOnly ? ", and clients that name no keyspace find it" : "";
+  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...defaultAfterCreation(db, promoteAs)];
 }

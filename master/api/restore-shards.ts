@@ -2,6 +2,7 @@
  * RestoreShards: brings back shards of which no member has data any more, from the directory of a backup. It creates an
  * operation per shard in shard 0, which completes without the caller (master/plan/repair/restore.ts).
  */
+import { REPEATED_IDS } from "../../shared/objects/message.js";
 import * as path from "node:path";
 import { uploadedPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
@@ -131,6 +132,7 @@ function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): s
     return `shard ${shardId} restarts on ${order.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
+  lines.push(REPEATED_IDS);
   if (lostHosts.length === 0) return lines;
   return [...lines, `silent hosts count as lost: ${lostHosts.join(", ")}. Make sure that they are off`];
 }

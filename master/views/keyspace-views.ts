@@ -123,6 +123,11 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
     const what = failing === 1 ? "1 task is failing" : `${failing} tasks are failing`;
     yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after ending hosts`}`;
   }
+  const newer = sumOf(figures.reports, (report) => report.newer ?? 0);
+  if (newer > 0) {
+    const what = newer === 1 ? "1 object of a newer version is" : `${newer} objects of a newer version are`;
+    yield `${what} refused and cannot expire: deploy that version or a later one, or see object list --refused`;
+  }
   const givenUp = givenUpOf(figures.reports);
   if (givenUp.length > 0) {
     const count = sumOf(givenUp, (row) => row.count);

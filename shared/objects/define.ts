@@ -6,7 +6,7 @@
 import { invalid } from "../codec/arguments.js";
 import { detailOf, errorText, isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { type OlderValue, optionsOf } from "./collection.js";
+import { type Migration, optionsOf } from "./collection.js";
 import type {
   AuthorizeContext,
   CollectionDefinitions,
@@ -20,6 +20,7 @@ import type {
   Schemas,
 } from "./definition.js";
 import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
+import { checkSteps, migrationOf } from "./migration.js";
 import { shown } from "./order.js";
 import type { InferredFrom, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
@@ -121,8 +122,8 @@ export function defineObject<
   definition:
     | SchemaTuples<Flag>
     | (Omit<Hooks<State, Collections>, "alarm" | "authorize" | "migrate"> & {
-        /** Converts a state that the older version `from` has written, and returns the new one. */
-        migrate?(state: OlderValue, from: number, object: { readonly key: string }): NoInfer<State>;
+        /** Converts the states of older versions. Each step returns a state of its version: `{ 2: (old) => … }`. */
+        migrate?: Migration<NoInfer<State>, { readonly key: string }>;
         /**
          * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`,
          * `find` and `exists` ask with key "", name "keys" and the initial state. `exists` with a `caller` asks
@@ -206,21 +207,23 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
   if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
-  checkHooks(name, definition);
+  const steps = isPlain(definition.migrate) && { migrate: migrationOf(`${name}.migrate`, definition.migrate) };
+  checkHooks(name, { ...definition, ...steps });
   checkSchemas(name, args, { ...commands, ...queries });
   const indexes = definition.indexes === undefined ? {} : { indexes: indexesOf(name, definition.indexes) };
   checkCollections(name, definition, { ...commands, ...queries });
   checkWork(name, definition, commands);
-  return Object.freeze({ ...definition, ...indexes, name, version, queries, args });
+  return Object.freeze({ ...definition, ...indexes, ...steps, name, version, queries, args });
 }
 
-function checkHooks(name: string, definition: Hooks<object>): void {
+function checkHooks(name: string, definition: Omit<Hooks<object>, "migrate"> & { migrate?: unknown }): void {
   for (const hook of HOOKS) if (definition[hook] !== undefined) checkFunction(`${name}.${hook}`, definition[hook]);
   const { version = 1, migrate } = definition;
   if (!Number.isSafeInteger(version) || version < 1)
     throw invalid(`${name}: "version" is ${shown(version)}, expected a whole number from 1`);
   if (migrate !== undefined && version === 1)
     throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
+  checkSteps(`${name}.migrate`, migrate, version);
 }
 
 function indexesOf(type: string, given: unknown): object {
@@ -240,6 +243,7 @@ function checkCollections(name: string, parts: { collections?: unknown; version?
       if ((parts.version ?? 1) === 1) {
         throw invalid(`${name}: "migrate" of collections.${what} would never run: set "version" to 2 or more`);
       }
+      checkSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
     }
     // `authorize` gets only the name.
     if (value["follow"] && Object.hasOwn(methods, what)) {

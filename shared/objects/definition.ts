@@ -25,8 +25,8 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
   readonly collections: CollectionsOf<Collections>;
   /**
    * The version of this type under which the work was stored, and so the form of its arguments: that of the command
-   * that set the timer, sent the message, asked, or started the effect. For a call it is the present version. Hosts
-   * always set it. It is optional in this type, so that a test can make a context by hand.
+   * that set the timer, sent the message, asked, or started the effect. For a call it is the present version, or the
+   * version of the effect that calls. Hosts always set it. It is optional in this type, so that a test can make a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
@@ -129,8 +129,9 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    *   },
    *   effects: {
    *     buyLabel: {
-   *       async run({ id, signal }, address: string) {
-   *         const request = { method: "POST", headers: { "idempotency-key": id }, body: address, signal };
+   *       async run({ id, key, signal }, address: string) {
+   *         const headers = { "idempotency-key": `${id}:${key}` };
+   *         const request = { method: "POST", headers, body: address, signal };
    *         const response = await fetch("https://carrier.example/labels", request);
    *         if (!response.ok) throw new Error(`status ${response.status}`);
    *         return await response.text();
@@ -396,7 +397,7 @@ export interface ObjectOptions {
 export interface EffectContext {
   /**
    * A UUID, the same in every attempt and on every host, and when the timer or message that started the effect runs again
-   * after a restore. Give it to the other side as an idempotency key.
+   * after a restore, even with other arguments. So give the other side an idempotency key such as `${id}:${order}`.
    */
   readonly id: string;
   /** Key of the object that started the effect. */

@@ -3,6 +3,10 @@ import type { ValueReader, ValueWriter } from "./value.js";
 
 const NOTHING = new Uint8Array(0);
 
+/** For the plan of each order that lets restored objects run. */
+export const REPEATED_IDS =
+  "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
+
 /** A command to run on an object. */
 export interface Message {
   readonly type: string;
@@ -22,18 +26,23 @@ export interface Origin {
 /** A call that an effect makes. It has an origin if it is for the effect's own object. */
 export interface InsideMessage extends Message {
   readonly origin?: Origin | undefined;
+  /** The version of the called type in the code of the effect. Only from feature level 5 on. */
+  readonly from?: number | undefined;
 }
 
-/** The origin follows the message. Hosts of version 0.3 neither send nor read it. */
+/** The origin and the version follow the message. Before a version, the incarnation 0 stands for no origin. */
 export function writeInsideMessage(w: ValueWriter, message: InsideMessage): ValueWriter {
-  const { origin } = message;
+  const { origin, from } = message;
   writeMessage(w, message);
-  return origin === undefined ? w : w.varint(origin.incarnation).varint(origin.taskId);
+  if (origin !== undefined || from !== undefined) w.varint(origin?.incarnation ?? 0).varint(origin?.taskId ?? 0);
+  return from === undefined ? w : w.varint(from);
 }
 
 export function readInsideMessage(r: ValueReader): InsideMessage {
   const message = readMessage(r);
-  return r.isAtEnd ? message : { ...message, origin: { incarnation: r.varint(), taskId: r.varint() } };
+  if (r.isAtEnd) return message;
+  const origin = { incarnation: r.varint(), taskId: r.varint() };
+  return { ...message, ...(origin.incarnation > 0 && { origin }), ...(!r.isAtEnd && { from: r.varint() }) };
 }
 
 export function writeMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {

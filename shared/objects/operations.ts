@@ -110,6 +110,9 @@ export interface EncodedCollection {
 /** The number of rows in each collection of an object. */
 export type CollectionSizes = readonly (readonly [name: string, size: number])[];
 
+/** Among these sizes, the name of the number of unfinished effects. No collection can have it. */
+export const EFFECTS = "";
+
 /** A record on its way to or from a shard. */
 export type EncodedRecord = Omit<
   ObjectRecord,
@@ -164,7 +167,7 @@ export interface FailingTask {
   readonly awaitsVersion?: true;
   /**
    * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
-   * `failed` would have got, such as "attempts".
+   * `failed` would have got, such as "attempts". It is "replaced" if an import has replaced the object.
    */
   readonly givenUp?: string;
 }
@@ -284,7 +287,7 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly isStopped?: true;
   /**
    * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
-   * `failed` would have got, such as "attempts".
+   * `failed` would have got, such as "attempts". It is "replaced" if an import has replaced the object.
    */
   readonly givenUp?: string;
 }
@@ -523,13 +526,11 @@ export const OPERATIONS = {
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
   /** Lists keys even if the module lacks the type. An empty page is the last. */
-  keys: operation<After & { readonly type: string; readonly prefix?: string }, readonly string[]>({
+  keys: operation<KeyPage, readonly string[]>({ role: "admin", parse: fields(keyPageOf) }),
+  /** Those keys of one page of `keys` whose objects are too new for every replica. Hosts before 0.5 lack it. */
+  refused: operation<KeyPage, { readonly page: readonly string[]; readonly next: string | undefined }>({
     role: "admin",
-    parse: fields(({ type, after, prefix }) => ({
-      type: nameOf(type),
-      after: text(after),
-      prefix: nameOf(prefix),
-    })),
+    parse: fields(keyPageOf),
   }),
   /** Clients before version 0.4 would pass effects that were given up on with their arguments as bytes. */
   inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
@@ -573,9 +574,9 @@ export const OPERATIONS = {
   /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
   checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
   /** What an import would replace. Hosts before 0.4 lack it. */
-  sizes: operation<{ readonly objects: readonly ObjectName[] }, readonly CollectionSizes[]>({
+  sizes: operation<{ readonly objects: readonly ObjectName[]; readonly withEffects?: boolean }, readonly CollectionSizes[]>({
     role: "admin",
-    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
+    parse: fields(({ objects, withEffects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))), withEffects: withEffects === true })),
   }),
   /**
    * Stores rows for an object that an import writes later. Parts count from 0. With `rowVersion` it checks that rows may
@@ -691,6 +692,12 @@ function list<Item>(value: unknown, what: string): readonly Item[] {
 
 function objectNameOf({ type, key }: Plain): ObjectName {
   return { type: nameOf(type), key: nameOf(key) };
+}
+
+type KeyPage = After & { readonly type: string; readonly prefix?: string };
+
+function keyPageOf({ type, after, prefix }: Plain): KeyPage {
+  return { type: nameOf(type), after: text(after), prefix: nameOf(prefix) };
 }
 
 function pageOf<Item>(given: unknown): readonly Item[] {

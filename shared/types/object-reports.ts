@@ -79,6 +79,8 @@ export interface KeyspaceReport {
   readonly waitingShardId: ShardId;
   /** The shard whose time is furthest ahead of the hosts. Absent if none is notably ahead. */
   readonly ahead?: { readonly shardId: ShardId; readonly ms: number };
+  /** Objects that are refused because a newer version has changed them. Absent if there are none. */
+  readonly newer?: number;
   /** The fullest budget of any shard: a key of `SHARD_BUDGETS`, or of a later version. */
   readonly budget: string;
   readonly budgetPercent: number;

@@ -40,6 +40,7 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
     count: uint(row.count, "count"),
   }));
   const ahead = { shardId: uint(m.aheadShardId, "aheadShardId"), ms: uint(m.aheadMs, "aheadMs") };
+  const newer = uint(m.newer, "newer");
   return {
     keyspace: name(m.keyspace, "keyspace"),
     shards: uint(m.shards, "shards"),
@@ -61,6 +62,7 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
     waitingMs: uint(m.waitingMs, "waitingMs"),
     waitingShardId: uint(m.waitingShardId, "waitingShardId"),
     ...(ahead.ms > 0 && { ahead }),
+    ...(newer > 0 && { newer }),
     budget: optionalName(m.budget, "budget"),
     budgetPercent: uint(m.budgetPercent, "budgetPercent"),
     budgetShardId: uint(m.budgetShardId, "budgetShardId"),

@@ -33,7 +33,7 @@ setInterval(() => {}, 1000);
 export const Order = defineObject("order", {
   version: 2,
   initial: () => ({ cents: 0 }),
-  migrate: (old: { price: { euros: number } }) => ({ cents: ${euros} * 100 }),
+  migrate: { 2: (old: { price: { euros: number } }) => ({ cents: ${euros} * 100 }) },
   args: { book: [${schema}] },
   commands: { book() {} },
 });`;

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { createProject, saveFiles } from "../kit/project.js";
-import { HANG_MS } from "../kit/wait.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
 import { blocksOf, linesOf } from "../pack/reader.js";
 import { DRUMLINE, limitOf } from "./kit.js";
 import { type Answer, type OpenCommand, Terminals } from "./kit-terminal.js";
@@ -27,7 +27,7 @@ function type(cwd: string, line: string): Promise<Answer> {
   });
 }
 
-test("the commands of the page on releasing back up, check, watch and go back", async (t) => {
+test("the commands of the page on releasing back up, check, watch, go back and fix forward", async (t) => {
   let terminals: Terminals | undefined;
   // Hooks run in order, so the process ends before its directory is removed.
   t.after(() => terminals?.close());
@@ -72,13 +72,18 @@ test("the commands of the page on releasing back up, check, watch and go back", 
   assert.match(await follow("Check"), /\nno failures\n$/);
 
   await deploy(version2);
-  assert.equal(await deposit("alice", 1), "2501");
+  assert.equal(await deposit("alice", 1), "26");
   assert.match(await follow("Watch"), /account: code 2, states up to 2/);
 
   await deploy(VERSION_1);
   assert.equal(await deposit("bob", 1), "8");
   assert.match(await deposit("alice", 1), /version 2 wrote account "alice"/);
   assert.match(await follow("Watch"), /that a newer version has changed.*: 1\n/);
-  await follow("Go back");
-  assert.equal(await deposit("alice", 1), "26");
+  assert.equal(await follow("Go back"), "alice\n");
+  await eventually("status counts the refused object", async () =>
+    (await type(project, "npx drumline status")).stdout.includes("1 object of a newer version is refused"),
+  );
+
+  await deploy(blocksOf(PAGE, "Fix forward", "js")[0] ?? "");
+  assert.deepEqual([await deposit("alice", 1), await deposit("bob", 1)], ["27", "9"]);
 });

@@ -5,6 +5,7 @@
  * Invariants: nothing is created before every export that the copy needs was read completely. The masters keep all
  * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
  */
+import { REPEATED_IDS } from "../../../shared/objects/message.js";
 import { createHash } from "node:crypto";
 import { type MasterView, retirementOf, type ShardSpec } from "../../../master/db/index.js";
 import { copiedPayload, indexOfPayload } from "../../../nodehost/backups.js";
@@ -160,7 +161,7 @@ function cautions(copy: Copy, masters: MasterView): string[] {
   const paused = `its alarms and messages are paused; drumline keyspace resume ${order.name} lets them run`;
   const hasIt = ({ shardId }: { readonly shardId: ShardId }): boolean => original.shardIds.includes(shardId);
   const whole = [...masters.keyspaces.values()].find(({ ranges }) => ranges.some(hasIt));
-  if (whole === undefined || whole.ranges.length === order.shards) return [paused, ...momentLines(copy)];
+  if (whole === undefined || whole.ranges.length === order.shards) return [paused, REPEATED_IDS, ...momentLines(copy)];
   return [paused, `it lacks the objects of the other shards of ${whole.name}: a message to one would create it here`];
 }
 

@@ -4,6 +4,7 @@
  * keyspace and shard under its own name.
  */
 
+import { REPEATED_IDS } from "../../../shared/objects/message.js";
 import { isRestoring, type MasterView, retirementOf, slotsByShard } from "../../../master/db/index.js";
 import { checkNotSplitSince } from "../../../master/loop/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
@@ -108,6 +109,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   const plan = [
     ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
     `shards of which no host has data return to the state of ${escaped(backup.directory)}; later writes are lost`,
+    REPEATED_IDS,
   ];
   await tell(output, { dryRun: isDryRun(flags), plan });
   if (isDryRun(flags)) return confirmedCode(output, flags);
@@ -195,7 +197,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
     `${planLine(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
     ...momentLines(copy),
   ]);
-  plan.push("all shards get new ids; alarms and messages run, also those that have run since the backup");
+  plan.push("all shards get new ids; alarms and messages run, also those that have run since the backup", REPEATED_IDS);
   await tell(output, { dryRun: isDryRun(flags), plan: plan.map(escaped) });
   if (isDryRun(flags)) return confirmedCode(output, flags);
   for (const copy of copies) {

@@ -95,6 +95,10 @@ const CAUSES: Readonly<Record<Finding["cause"], string>> = {
   index: "the index function fails",
   arguments: "the schemas refuse the arguments",
   hangs: "a function does not return",
+  unstable: "migrate gives another result each time",
+  repeated: "migrate would convert them again in the next version",
+  stale: "the index would keep outdated values",
+  unconverted: "the states have a migrate, and these rows have none",
 };
 
 function printReport(output: Output, keyspace: string, report: RehearsalReport): void {

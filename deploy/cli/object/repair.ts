@@ -24,10 +24,15 @@ export interface RepairFlags {
   readonly yes?: boolean;
 }
 
-export async function listObjects(call: Call, keyspace: string, type: string, prefix = ""): Promise<void> {
+export interface ListFlags {
+  readonly prefix?: string;
+  readonly refused?: boolean;
+}
+
+export async function listObjects(call: Call, keyspace: string, type: string, flags: ListFlags): Promise<void> {
   const keys: string[] = [];
   await withType(call, { keyspace, type, key: undefined }, async (client) => {
-    for await (const key of client.storedKeys(type, prefix)) {
+    for await (const key of client.storedKeys(type, flags.prefix, flags.refused)) {
       if (call.output.json) keys.push(key);
       else call.output.line(escaped(key));
     }

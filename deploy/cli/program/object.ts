@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { Run } from "../common/call.js";
 import type { CheckFlags } from "../object/check.js";
 import type { ErrorFlags } from "../object/errors.js";
-import type { RepairFlags } from "../object/repair.js";
+import type { ListFlags, RepairFlags } from "../object/repair.js";
 import type { TransferFlags } from "../object/transfer.js";
 
 export function addObjectVerbs(program: Command, run: Run): void {
@@ -40,8 +40,9 @@ function addInspectVerbs(object: Command, run: Run): void {
     .command("list <keyspace> <type>")
     .description("list the keys of a type, even if the module no longer defines it")
     .option("--prefix <text>", "only keys that begin with this text")
-    .action((keyspace: string, type: string, { prefix }: { readonly prefix?: string }) =>
-      run(async (call) => (await import("../object/repair.js")).listObjects(call, keyspace, type, prefix))(),
+    .option("--refused", "only objects that the hosts refuse, because a newer version has changed them")
+    .action((keyspace: string, type: string, flags: ListFlags) =>
+      run(async (call) => (await import("../object/repair.js")).listObjects(call, keyspace, type, flags))(),
     );
   object
     .command("errors <keyspace> [type] [key]")

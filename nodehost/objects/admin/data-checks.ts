@@ -1,17 +1,22 @@
 /**
  * Tries one stored object, row or task with the definitions of a module. No command and no effect runs.
  *
- * Invariant: every verdict comes from the function that a host calls at that point.
+ * Invariant: every failure comes from the function that a host calls at that point. Warnings are for mistakes that a
+ * host would not notice.
  */
+import { isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
-import { decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { copyValue, decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { indexValueOf, stateOf } from "../run/application.js";
 import { isUnwantedResult, stateTooLarge } from "../run/command-batch.js";
+import { declarationOf } from "../run/declarations.js";
+import { LEFT_OUT } from "../state/data-changes.js";
+import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { detailsOf, reasonOf } from "../run/failures.js";
 import { newerReason, tooNew } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
@@ -39,6 +44,18 @@ const KINDS = {
   [TaskKind.Alarm]: "alarm",
 } as const;
 
+const REMEDIES = {
+  unstable: "each read migrates anew, so make random values and times in a command",
+  repeated: "it changes a value that it has converted: give migrate one step for each version, as in { 2: (old) => … }",
+  stale: "the stored value differs from the new one: raise the version of the index",
+  unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
+} as const;
+/** After this time, `Date.now()` has another value. */
+const TICK_MS = 2;
+
+/** Converts a state or row from one version to another. */
+type Convert<Value> = (value: Value, from: number, to: number) => Value;
+
 export class DataChecks {
   readonly findings = new Findings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
@@ -48,10 +65,24 @@ export class DataChecks {
   current: Place | undefined;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
+  /** The filled indexes of the present shard that the module would not fill again, by type. */
+  readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
+  /** The first older version that was seen of a type's states or of a collection. */
+  readonly #firstVersions = new Map<string, number>();
+  readonly #now: () => number;
 
-  constructor(definitions: ReadonlyMap<string, ObjectDefinition>) {
+  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, now: () => number) {
+    this.#now = now;
     this.#definitions = definitions;
     this.#methods = new Map([...definitions].map(([type, definition]) => [type, methodsOf(definition)]));
+  }
+
+  indexes(type: string, { indexes }: IndexSet): void {
+    const definition = this.#definitions.get(type);
+    if (definition === undefined) return;
+    const declared = declarationOf(definition, FEATURE_LEVEL);
+    const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
+    this.keptIndexes.set(type, indexes.filter((index) => index.next === undefined && isKept(index)));
   }
 
   object(stored: Stored): void {
@@ -63,21 +94,50 @@ export class DataChecks {
     if (definition === undefined) this.#missing(place, `type ${type}`);
     if (definition === undefined || state === undefined) return;
     for (const name of Object.keys(definition.indexes ?? {})) {
-      this.#try({ ...place, name }, "index", () => indexValueOf(definition, name, state));
+      const value = this.#try({ ...place, name }, "index", () => indexValueOf(definition, name, state));
+      const start = this.keptIndexes.get(type)?.find((index) => index.name === name)?.start;
+      if (value === undefined || start === undefined) continue;
+      const kept = stored.refs?.entries.find((entry) => entry.startsWith(start))?.slice(start.length) ?? "";
+      if (kept !== value && kept !== LEFT_OUT) this.#warn({ ...place, name }, "stale");
     }
   }
 
   #state(place: Place, stored: Stored, definition: ObjectDefinition): Tree | undefined {
     const newer = tooNew("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
-    if (stored.version < definition.version && definition.migrate !== undefined) this.migrated.objects += 1;
-    return this.#try(place, "migrate", () => {
-      const state = stateOf(stored, definition, FEATURE_LEVEL);
-      const error =
-        state === stored.state ? undefined : stateTooLarge(stored.type, encodeWith(state, "state", EXACT).length);
+    if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
+    this.migrated.objects += 1;
+    return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
+      const state = stateOf({ ...stored, state: old, version: from }, { ...definition, version: to }, FEATURE_LEVEL);
+      const error = stateTooLarge(stored.type, encodeWith(state, "state", EXACT).length);
       if (error !== undefined) throw new Mistake(error);
       return state;
     });
+  }
+
+  /** Converts the value, then does so again, and then converts the result as the next version would. */
+  #migrate<Value>(place: Place, old: Value, [from, to]: [number, number], convert: Convert<Value>): Value | undefined {
+    const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
+    if (value === undefined) return undefined;
+    if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs; );
+    try {
+      if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
+      else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
+    } catch {
+      // A function that throws corrupts nothing, and the check of the next version reports it.
+    }
+    return value;
+  }
+
+  /** Undefined for the first state of a type, and for the first row of a collection. */
+  #firstVersion({ type, name }: Place, version: number): number | undefined {
+    const first = this.#firstVersions.get(`${type} ${name}`);
+    if (first === undefined) this.#firstVersions.set(`${type} ${name}`, version);
+    return first;
+  }
+
+  #warn(place: Place, cause: keyof typeof REMEDIES): void {
+    this.findings.add(place, { cause, isWarning: true, error: REMEDIES[cause] });
   }
 
   row({ type, key, name, baseVersion }: RowOwner, item: RowKey, row: string): void {
@@ -92,11 +152,17 @@ export class DataChecks {
       return;
     }
     const from = versionOfRow(row, baseVersion);
-    const isNewer = from > definition.version;
-    if (!isNewer && (from === definition.version || !hasMigrate(definition, name))) return;
-    if (!isNewer) this.migrated.rows += 1;
-    const value = decodeValue(bytesOfRow(valueOfRow(row)));
-    this.#try(place, isNewer ? "newer" : "migrate", () => migratedRow(definition, name, { key: item, value, from }));
+    const isOlder = from < definition.version;
+    if (from === definition.version) return;
+    if (isOlder && !hasMigrate(definition, name)) {
+      const isMixed = (this.#firstVersion(place, from) ?? from) !== from;
+      if (isMixed && definition.migrate !== undefined) this.#warn(place, "unconverted");
+      return;
+    }
+    if (isOlder) this.migrated.rows += 1;
+    this.#migrate(place, decodeValue(bytesOfRow(valueOfRow(row))), [from, definition.version], (old, of, version) =>
+      decodeValue(migratedRow({ ...definition, version }, name, { key: item, value: copyValue(old), from: of })),
+    );
   }
 
   task(task: Task): void {

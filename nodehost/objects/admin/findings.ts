@@ -8,8 +8,11 @@ const TEXT_CHARS_MAX = 500;
 
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
-/** `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. */
-export type Cause = "missing" | "newer" | "migrate" | "index" | "arguments" | "hangs";
+/**
+ * `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. The last
+ * four are mistakes on which no host would fail: see data-checks.ts.
+ */
+export type Cause = "missing" | "newer" | "migrate" | "index" | "arguments" | "hangs" | "unstable" | "repeated" | "stale" | "unconverted";
 
 /** One stored thing. */
 export interface Place {

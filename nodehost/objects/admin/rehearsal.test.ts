@@ -181,12 +181,14 @@ test("migrations and each index run on everything, with the versions that wrote 
     "failure 3 object order. migrate",
     "failure 1 object order.odd index",
     "failure 1 row order.lines migrate",
+    "warning 7 object order. repeated",
+    "warning 9 row order.lines repeated",
   ]);
   assert.deepEqual(
     [passes, report.checked, report.migrated],
-    [1, { objects: 10, rows: 11, work: 10 }, { objects: 10, rows: 11 }],
+    [2, { objects: 10, rows: 11, work: 10 }, { objects: 10, rows: 11 }],
   );
-  assert.deepEqual(seen.filter((one) => /^(0|100) /.test(one)).sort(), ["0 of 1", "100 of 2"]);
+  assert.deepEqual([...new Set(seen)].filter((one) => /^(0|100) of [12]/.test(one)).sort(), ["0 of 1", "100 of 2"]);
   const examples = new Map(report.findings[0]?.examples.map((one) => [one.key, one]));
   assert.match(
     `${examples.get("o1")?.error} ${examples.get("o1")?.at}`,
@@ -194,7 +196,36 @@ test("migrations and each index run on everything, with the versions that wrote 
   );
   assert.match(examples.get("o2")?.error ?? "", /the migrated state\.cents/);
   assert.match(examples.get("o3")?.error ?? "", /the state would have \d+ bytes/);
-  assert.deepEqual(await rehearse(chunks, [Next], { ownersBytes: 1 }), { ...report, passes: 10 });
+  assert.deepEqual(await rehearse(chunks, [Next], { ownersBytes: 1 }), { ...report, passes: 11 });
+});
+
+test("mistakes that no host would notice are warnings, and their remedies end them", async () => {
+  const indexOf = (version: number) => ({ euros: { version, value: ({ euros }: { euros: number }) => euros } });
+  const moduleOf = (version: number, parts: object = {}): ObjectDefinition => {
+    const { name, ...old } = orderOf(version);
+    return Reflect.apply(defineObject, undefined, [name, { ...old, indexes: indexOf(1), ...parts }]);
+  };
+  const shards = shardsAt(FEATURE_LEVEL);
+  for (const version of [1, 2]) {
+    shards.definitions = [moduleOf(version)];
+    await shards.restart();
+    for (const name of ["book", "line"]) await shards.call("a", name, [5]);
+  }
+  const chunks = await shards.snapshot();
+  const collections = { lines: collection({ migrate: {} }) };
+  const inCents = ({ euros }: { euros: number }) => ({ euros: euros * 100 });
+  const right = { migrate: { 3: inCents }, indexes: indexOf(2), collections };
+  for (const [mistake, ...expected] of [
+    [{}],
+    [{ migrate: (old: never, from: number) => (from < 3 ? inCents(old) : old) }],
+    [{ migrate: {}, indexes: indexOf(1) }],
+    [{ migrate: inCents }, "warning 1 object order. repeated"],
+    [{ migrate: { 3: () => ({ euros: Date.now() }) } }, "warning 1 object order. unstable"],
+    [{ collections: { lines: collection({ migrate: { 3: Math.random } }) } }, "warning 2 row order.lines unstable"],
+    [{ indexes: indexOf(1) }, "warning 1 object order.euros stale"],
+    [{ collections: { lines: collection() } }, "warning 1 row order.lines unconverted"],
+  ] as const)
+    assert.deepEqual(summary(await rehearse(chunks, [moduleOf(3, { ...right, ...mistake })])), expected);
 });
 
 test("the rows and timers of a removed object do not count while they wait to be freed", async () => {

@@ -8,6 +8,7 @@ import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { decodeNumber, decodeRowKey, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { readIndexSet, SETS } from "../state/index-sets.js";
 import { readSentFrame } from "../state/outbox.js";
 import { readRow } from "../state/snapshot.js";
 import { baseVersionOf, readObject, type Stored } from "../state/stored-object.js";
@@ -82,13 +83,15 @@ class Owners {
 export class Rehearsal {
   readonly #checks: DataChecks;
   readonly #options: RehearsalOptions;
+  readonly #hasIndexes: boolean;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
   /** The checks of the piece that was read last. */
   #waiting: (() => void)[] = [];
   #hangs = false;
 
   constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: RehearsalOptions) {
-    this.#checks = new DataChecks(definitions);
+    this.#checks = new DataChecks(definitions, options.now);
+    this.#hasIndexes = [...definitions.values()].some(({ indexes }) => indexes !== undefined);
     this.#options = options;
   }
 
@@ -100,6 +103,7 @@ export class Rehearsal {
 
   /** Tries everything in one shard, unless a function has hung. Throws MalformedError. */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
+    if (this.#hasIndexes) await this.#readIndexes(payload());
     for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {
       const owners: Owners = new Owners(first, this.#options.ownersBytes ?? OWNERS_BYTES);
       try {
@@ -109,6 +113,17 @@ export class Rehearsal {
       }
       first = owners.next;
     }
+  }
+
+  /** Takes a pass of its own, because the list of indexes comes after the objects. */
+  async #readIndexes(payload: AsyncIterable<Uint8Array>): Promise<void> {
+    this.#checks.keptIndexes.clear();
+    await readParts(payload, {
+      row: (r) => {
+        const { prefix, key, value } = readRow(r);
+        if (prefix === SETS) this.#checks.indexes(key, readIndexSet(value));
+      },
+    });
   }
 
   async #pass(payload: AsyncIterable<Uint8Array>, owners: Owners, isFirst: boolean): Promise<void> {

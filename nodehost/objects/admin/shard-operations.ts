@@ -11,6 +11,7 @@ import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type Delay,
+  EFFECTS,
   type EncodedRecord,
   type ExportPage,
   type FailingTask,
@@ -37,7 +38,8 @@ import {
 } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type Application, stateOf, tooOld } from "../run/application.js";
+import type { Result } from "../../rsm/state-machine.js";
+import { type Application, failure, stateOf, tooOld } from "../run/application.js";
 import { alarmOf } from "../run/context.js";
 import { declarationOf, versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
@@ -46,6 +48,7 @@ import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica
 import { bindingOf, checkId, storedResult } from "../state/answers.js";
 import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
 import { holdEntry } from "../state/entry.js";
+import { replaceEntry } from "../state/given-up.js";
 import { type Hold, HoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -138,6 +141,13 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     work: "shardOperation",
     run: ({ type, after, prefix = "" }, { machine }) => keysOf(machine, type, after, prefix),
   },
+  refused: {
+    work: "shardOperation",
+    run({ type, after, prefix = "" }, { machine }) {
+      const [keys, highest] = [keysOf(machine, type, after, prefix), machine.highestVersion(type)];
+      return { page: keys.filter((key) => (machine.find(type, key)?.version ?? 0) > highest), next: keys.at(-1) };
+    },
+  },
   inspect: { work: "objectOperation", run: (object, { replica }) => inspect(replica, object) },
   failing: { work: "objectOperation", run: (selection, { replica }) => failingPage(replica, selection) },
   amend: {
@@ -155,7 +165,11 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   checkImport: { work: "shardOperation", run: async (page, request) => void (await outcomesOf(page, request)) },
   sizes: {
     work: "shardOperation",
-    run: ({ objects }, { machine }) => objects.map(({ type, key }) => sizesOf(machine.find(type, key))),
+    run: ({ objects, withEffects }, { machine }) =>
+      objects.map((object) => {
+        const sizes = sizesOf(machine.find(object.type, object.key));
+        return withEffects === true ? [...sizes, [EFFECTS, machine.effectsOf(object).length]] : sizes;
+      }),
   },
   stage: { work: "shardOperation", run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
   setTimers: {
@@ -243,9 +257,9 @@ async function outcomesOf({ records, replace }: ImportPage, request: Request): P
 }
 
 async function importRecords(page: ImportPage, request: Request): Promise<number> {
-  const { replica, machine, call, options } = request;
+  const { replica, machine, options } = request;
   const outcomes = await outcomesOf(page, request);
-  const written = Number(await importPage(replica, outcomes, call, options));
+  const written = Number(await importPage(outcomes, request));
   // The rows of an object that was skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
@@ -256,16 +270,11 @@ async function importRecords(page: ImportPage, request: Request): Promise<number
  * Resolves to the number of objects that were written. With a call id the entry also stores an answer, so that a
  * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
  */
-async function importPage(
-  replica: ReplicaPort,
-  outcomes: readonly Outcome[],
-  call: ObjectCall,
-  { timeoutMs }: CallOptions,
-): Promise<unknown> {
-  const { machine } = replica;
+async function importPage(outcomes: readonly Outcome[], request: Request): Promise<unknown> {
+  const { replica, machine, call } = request;
   const { id } = call;
   if (id === undefined || outcomes.length > PAGE.records) {
-    return outcomes.length - (await commit(replica, encodeEntry(0, outcomes), timeoutMs)).value;
+    return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
   }
   const now = shardTime(replica);
   checkId(id);
@@ -288,10 +297,17 @@ async function importPage(
   const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
-  const { data = [] } = await commit(replica, encodeEntry(timeMs, [...outcomes, marker]), timeoutMs);
+  const { data = [] } = await commitImport(encodeEntry(timeMs, [...outcomes, marker]), request);
   const refused = [...data].filter((position) => position < outcomes.length).length;
   const first = refused < data.length ? stored() : undefined;
   return first === undefined ? outcomes.length - refused : decodeValue(first.value);
+}
+
+function commitImport(outcomes: Uint8Array, { replica, application, options }: Request): Promise<Result> {
+  if (!shardSupports(replica.machine.level, "replacedEffects")) return commit(replica, outcomes, options.timeoutMs);
+  const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
+  const error = application.failures.textOfTask(failure("an import has replaced its object"), timeMs);
+  return commit(replica, replaceEntry({ timeMs, reason: "replaced", error }, outcomes), options.timeoutMs);
 }
 
 function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {

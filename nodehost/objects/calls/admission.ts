@@ -9,7 +9,7 @@ import type { Positioned } from "../../../shared/objects/port.js";
 import { encodeValue, type Tree } from "../../../shared/objects/value.js";
 import { type Application, AuthorizeFailure, stateOf } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
-import { tooNew } from "../run/gate.js";
+import { checkNotTooNew, tooNew } from "../run/gate.js";
 import { type Method, publicNames, type Subject } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
@@ -49,6 +49,10 @@ export class Admission {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
     const definition = this.definition(type, name);
+    if (isInside && (call.from ?? 0) > definition.version) {
+      const what = `an effect calls version ${call.from} of ${type}, and this host has version ${definition.version}`;
+      throw new OpError("DL_ERR_SHARD_NOT_READY", what, { fields: { reason: "deploying" } });
+    }
     const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
       const what = PHRASES.unknownMember(type, "command or query", name);
@@ -79,8 +83,7 @@ export class Admission {
   /** Throws unless the caller may learn whether this object exists. */
   admitExists({ type, key }: Pick<Call, "type" | "key">, caller: string | undefined, stored: Stored | undefined): void {
     const definition = this.definition(type);
-    const refusal = tooNew("query", stored, definition);
-    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    checkNotTooNew("query", stored, definition);
     const state = readOnly(() => stateOf(stored, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }

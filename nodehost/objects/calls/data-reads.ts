@@ -15,7 +15,7 @@ import { decodeValue } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { isInUse } from "../run/declarations.js";
-import { tooNew } from "../run/gate.js";
+import { checkNotTooNew } from "../run/gate.js";
 import { hasMigrate } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -63,9 +63,7 @@ function rowReader(
     const bytes = bytesOfRow(valueOfRow(row));
     if (stored === undefined || definition === undefined) return bytes;
     const from = versionOfRow(row, baseVersionOf(stored));
-    // DL_ERR_VERSION makes the client try the other replicas.
-    const refusal = from > definition.version ? tooNew("follow", stored, definition) : undefined;
-    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    if (from > definition.version) checkNotTooNew("follow", stored, definition);
     if (from === definition.version || !hasMigrate(definition, followed.collection)) return bytes;
     return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
   };

@@ -17,7 +17,7 @@ import {
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { type Application, stateOf } from "../run/application.js";
-import { tooNew } from "../run/gate.js";
+import { checkNotTooNew } from "../run/gate.js";
 import type { ShardMachine } from "../state/machine.js";
 import { checkFollowed, followedPage, tailOf } from "./data-reads.js";
 import { type Question, type Rights, readOnly } from "./rights.js";
@@ -93,8 +93,7 @@ export class FollowRead {
     const definition = this.#definition;
     const { type, key }: Followed = this.#request;
     const stored = machine.find(type, key);
-    const refusal = tooNew("follow", stored, definition);
-    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    checkNotTooNew("follow", stored, definition);
     const context = readOnly(() => stateOf(stored, definition, machine.level));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }

@@ -22,7 +22,7 @@ import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-valu
 import type { CallOptions } from "../../api/call-options.js";
 import { type Application, stateOf } from "../run/application.js";
 import { removedError } from "../run/executor.js";
-import { checkStillRuns, GATE, mayRun, refusalOf, tooNew, verdictOf, type Work } from "../run/gate.js";
+import { checkNotTooNew, checkStillRuns, mayRun, refusalOf, stops, verdictOf, type Work } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { RowDraft } from "../run/row-draft.js";
@@ -95,9 +95,7 @@ export class Reads {
     let made: Tree | undefined;
     const state = (): Tree => (made ??= stateOf(stored, method.definition, machine.level));
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
-    const refusal = tooNew(work, stored, method.definition);
-    // DL_ERR_VERSION makes the client try the other replicas.
-    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    checkNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
     const { answer } = application.run(method, call, subject);
     counters.count(method, call.key, answer.kind, env.now() - arrivedMs);
@@ -107,15 +105,23 @@ export class Reads {
     return result;
   }
 
-  /** The test for the objects of a type that the gate has this listing skip. */
+  /**
+   * The test for the objects of a type that the gate has this listing skip. An object that is too new is skipped only if
+   * no replica has its version. Otherwise the client gets the page from that replica.
+   */
   leftOut(work: "keys" | "find", type: string): IsLeftOut {
     const { machine } = this.#replica;
-    const { expiry } = this.#parts;
-    const definition = GATE[work].tooNew === "skips" ? machine.definitions.get(type) : undefined;
-    if (definition === undefined && !expiry.isNeeded) return undefined;
-    return (key) =>
-      expiry.blocksNow(work, { type, key }) ||
-      (definition !== undefined && tooNew(work, machine.find(type, key), definition) !== undefined);
+    const { expiry, application } = this.#parts;
+    const highest = machine.highestVersion(type);
+    const skipsNewer = stops("tooNew", work) && highest < (machine.written.get(type) ?? 0);
+    if (!skipsNewer && !expiry.isNeeded) return undefined;
+    return (key) => {
+      if (!skipsNewer || (machine.find(type, key)?.version ?? 0) <= highest)
+        return expiry.blocksNow(work, { type, key });
+      const problem = `find with a query leaves out the objects of ${type} that a newer version has changed`;
+      application.warnings.once(type, "find", `${problem}: drumline object list --refused names them`);
+      return true;
+    };
   }
 
   /** Fills the page from several reads if objects are left out, because clients take a short page for the last. */
@@ -147,7 +153,7 @@ export class Reads {
     const answerOf = name === undefined ? undefined : query;
     for (let request = first; ; ) {
       const answer = await this.read("find", options, (machine) => {
-        const page = foundPage(machine, definition, request, { answerOf, isLeftOut: this.leftOut("find", type) });
+        const page = foundPage(machine, definition, request, { answerOf, isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type) });
         return "next" in page ? page : { value: encodeValue(page, "find"), index: machine.index };
       });
       if (!("next" in answer)) return answer;

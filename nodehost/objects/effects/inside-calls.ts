@@ -16,6 +16,7 @@ import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { InsideMessage, Message } from "../../../shared/objects/message.js";
 import { operationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { mayRun } from "../run/gate.js";
@@ -79,7 +80,9 @@ export class InsideCalls {
     const { type, key, name, args } = message;
     const isOwn = type === effect.type && key === effect.key;
     const origin = isOwn ? { incarnation: effect.incarnation, taskId: effect.id } : undefined;
-    const sent = { type, key, name, args, origin };
+    const { level, definitions } = this.#replica.machine;
+    const from = shardSupports(level, "callVersions") ? definitions.get(type)?.version : undefined;
+    const sent = { type, key, name, args, origin, from };
     const { idempotencyKey, signal: given, timeoutMs = CALL_TIMEOUT_MS } = options;
     if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });
     if (given.aborted) throw new OpError("DL_ERR_ABORTED");

@@ -149,7 +149,7 @@ export class KeyspaceMeter {
     const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
     const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
     const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
-    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, budgets }]) => {
+    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, newer, budgets }]) => {
       const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
       const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
       return {
@@ -167,6 +167,7 @@ export class KeyspaceMeter {
         waitingMs: waitingMs.value,
         waitingShardId: waitingMs.shardId,
         ...(aheadMs.value > NOTABLE_AHEAD_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
+        ...(newer > 0 && { newer }),
         budget,
         budgetPercent: Math.floor(100 * fullest.value),
         budgetShardId: fullest.shardId,

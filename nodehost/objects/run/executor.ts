@@ -15,7 +15,7 @@ import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../sha
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import type { Message, Origin } from "../../../shared/objects/message.js";
+import type { InsideMessage, Message, Origin } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -55,9 +55,8 @@ const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 /** Stands for `removedError` while the outcome that proves the removal is proposed. */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
-/** A call of a command or query. That of an effect to its own object has an origin. */
-export type MethodCall = ObjectCall & {
-  readonly origin?: Origin | undefined;
+/** A call of a command or query, from a client or from an effect. */
+export type MethodCall = ObjectCall & InsideMessage & {
   /** Asked just before a command runs. Its error ends the call at once, although the state may not be committed. */
   readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
 };

@@ -6,7 +6,7 @@
  * The gate decides, and the part that has the work carries the verdict out. Calls wait in waits.ts, and tasks in the
  * scheduler. The state machine decides again when it applies an entry, because a freeze may overtake any work.
  */
-import type { OpError } from "../../../shared/errors.js";
+import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -45,13 +45,13 @@ export const GATE = {
   query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   watch:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   follow:          row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
-  find:            row(["runs",  "waits",   "refused",   "skips", "refused", "runs"]),
+  find:            row(["runs",  "waits",   "refused",   "skips", "skips",   "runs"]),
   keys:            row(["runs",  "waits",   "refused",   "skips", "runs",    "runs"]),
   // Tasks. A message may be an ask or a reply, and a timer may be an alarm.
   message:         row(["waits", "waits",   "forwarded", "waits", "waits",   "waits"]),
   timer:           row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
   result:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
-  expiry:          row(["waits", "waits",   "forwarded", "runs",  "runs",    "runs"]),
+  expiry:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
   effect:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
   // Carrying the outbox to other shards, and taking their messages into the inbox.
   sending:         row(["waits", "runs",    "runs",      "runs",  "runs",    "runs"]),
@@ -114,12 +114,15 @@ export function tooNew(
 ): string | undefined {
   if (stored === undefined || stored.version <= version || !stops("tooNew", work)) return undefined;
   const what = `${name} ${JSON.stringify(stored.key)}`;
-  const ways = [
-    `deploy version ${stored.version} again`,
-    `release this code as version ${stored.version + 1} with a migrate that converts back`,
-    "or replace the object from a backup with drumline object import --replace",
-  ];
-  return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways.join(", ")}`;
+  const forward = `release this code as version ${stored.version + 1} with a migrate that converts back`;
+  const ways = `deploy version ${stored.version} again, or ${forward}`;
+  return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways}`;
+}
+
+/** Refuses a read of such an object. The client then asks each other replica once, because one may have the version. */
+export function checkNotTooNew(work: Work, stored: Stored | undefined, definition: ObjectDefinition): void {
+  const refusal = tooNew(work, stored, definition);
+  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal, { fields: { reason: "tooNew" } });
 }
 
 /**

@@ -1,6 +1,7 @@
 /** The functions of a definition that run on an object, their arguments, and the result of a run. */
 import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
+import type { InsideMessage } from "../../../shared/objects/message.js";
 import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
 import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.js";
 import type { Indexed } from "../state/data-changes.js";
@@ -31,7 +32,7 @@ export interface Method {
 
 /** A call from outside, which has no kind, or a task, which has no caller. */
 export type Invocation =
-  | { readonly kind?: undefined; readonly key: string; readonly args: Uint8Array; readonly caller?: string | undefined }
+  | (Pick<InsideMessage, "key" | "args" | "from"> & { readonly kind?: undefined; readonly caller?: string | undefined })
   | (Task & { readonly caller?: undefined });
 
 /** The object on which a method runs, and its shard. */

@@ -2,6 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
+import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
+import { pause } from "../../../shared/env/env.js";
+import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
 const Other = defineObject("till", { initial: () => ({}), commands: { note(_, _what: string) {} } });
@@ -174,4 +177,115 @@ test("a message with provenance waits until the shard of its target may store it
   assert.equal(shards.machine(2).level, 3);
   level = 4;
   assert.deepEqual(await take(), ["new 1 1"]);
+});
+
+/** A plan ends after 10 s, unless its work renews it. The effect's provider is down until the first restart. */
+function plans() {
+  let isUp = false;
+  const versionOf = (version: number) =>
+    defineObject("plan", {
+      version,
+      initial: () => ({ marks: [] as string[] }),
+      commands: {
+        begin({ state, schedule, wakeAt, start, expireAt, now }, way: string) {
+          state.marks.push("begun");
+          expireAt(now + 10_000);
+          if (way === "effect") start("charge");
+          else if (way === "alarm") wakeAt(now + 5_000);
+          else schedule("renewal", now + (way === "timer" ? 5_000 : 15_000), "renew");
+        },
+        renew: ({ expireAt }) => expireAt(undefined),
+        touch: ({ state }) => state.marks.push("touched"),
+      },
+      alarm: ({ expireAt }) => expireAt(undefined),
+      queries: { exists: ({ state }) => state.marks.length > 0 },
+      effects: {
+        charge: {
+          run: () => (isUp ? pause(shards.env.timers, 3_000) : Promise.reject(new Error("down"))),
+          done: ({ expireAt }) => expireAt(undefined),
+        },
+      },
+    });
+  const shards: ObjectShards = new ObjectShards([versionOf(1)]);
+  shards.level = FEATURE_LEVEL;
+  const deploy = async (version: number, forMs = 0): Promise<void> => {
+    isUp = forMs > 0;
+    shards.definitions = [versionOf(version)];
+    await shards.restart();
+    await shards.world.run(forMs);
+  };
+  return { shards, deploy };
+}
+
+test("the expiry of a refused object waits for the version, and then for the work that has waited", async () => {
+  const { shards, deploy } = plans();
+  const [renewed, ended] = [["alarm", "effect", "result", "timer"], ["late timer", "removed"]];
+  await shards.call("result", "begin", ["effect"]);
+  await shards.call("unchanged", "begin", ["late timer"]);
+  await deploy(2);
+  await shards.call("result", "touch");
+  for (const way of ["alarm", "effect", "timer", ...ended]) await shards.call(way, "begin", [way]);
+  await deploy(1, 30_000);
+  const all = [...renewed, ...ended].sort();
+  assert.deepEqual(shards.machine().keys("plan", undefined, 9), all);
+  await shards.call("younger", "touch");
+  assert.deepEqual(await shards.operate(1, "refused", { type: "plan", after: undefined }), { page: all, next: "younger" });
+  await assert.rejects(shards.call("timer", "exists"), { code: "DL_ERR_VERSION", reason: "tooNew" });
+  await assert.rejects(shards.call("timer", "touch"), { code: "DL_ERR_INVALID_OPERATION" });
+  await shards.operate(1, "amend", { action: "remove", type: "plan", key: "removed", dryRun: false });
+  assert.equal(await shards.call("removed", "exists"), false);
+  await deploy(3, 30_000);
+  assert.deepEqual(shards.machine().keys("plan", undefined, 9), [...renewed, "younger"]);
+});
+
+test("an import that replaces objects warns of their effects and waiting results, and lists them as given up", async () => {
+  const { shards, deploy } = plans();
+  await shards.call("result", "begin", ["effect"]);
+  await deploy(2);
+  await shards.call("result", "touch");
+  for (const key of ["effect", "other"]) await shards.call(key, "begin", ["effect"]);
+  await deploy(1, 30_000);
+  const records = ["effect", "result"].map((key) => ({ type: "plan", key, state: { marks: [] } }));
+  const warnings: string[] = [];
+  const run = async (replace: boolean, dryRun: boolean) => {
+    const target: ImportTarget = {
+      shardOf: async () => 1,
+      operate: (...given) => shards.operate(...given),
+      write: (shardId, page) => shards.operate(shardId, "import", { records: page, replace }),
+    };
+    await importRecords(records, target, { replace, dryRun, onWarning: (text) => warnings.push(text) });
+    await deploy(1);
+    const { givenUp = [] } = await shards.operate(1, "status", undefined);
+    return givenUp.map(({ key, name, givenUp: reason }) => `${key} ${name} ${reason}`).sort();
+  };
+  assert.deepEqual([await run(false, false), await run(true, true)], [[], []]);
+  assert.equal(warnings.filter((text) => /gives up its 1 unfinished effects/.test(text)).length, 2);
+  assert.deepEqual(await run(true, false), ["effect charge.run replaced", "result charge.done replaced"]);
+});
+
+test("the call of an effect names its version from level 5 on, and older code refuses it for now", async () => {
+  const seen: string[] = [];
+  const versionOf = (version: number) =>
+    defineObject("till", {
+      version,
+      initial: () => ({}),
+      commands: {
+        pay: ({ start }, to: string) => void start("pay", to),
+        note: ({ from }, _what: string) => void seen.push(`${from} in ${version}`),
+      },
+      effects: {
+        pay: { run: ({ object }, to: string) => object(Other, to).note("").catch(({ code }) => void seen.push(code)) },
+      },
+    });
+  for (const level of [4, 5]) {
+    const shards = new ObjectShards([versionOf(1)]);
+    shards.level = level;
+    shards.machine(1);
+    shards.definitions = [versionOf(2)];
+    for (const [from, to] of [["1", "2"], ["2", "1"]] as const) {
+      await shards.call(from, "pay", [to]);
+      await shards.world.run(1_000);
+    }
+  }
+  assert.deepEqual(seen, ["2 in 2", "1 in 1", "1 in 2", "DL_ERR_SHARD_NOT_READY"]);
 });

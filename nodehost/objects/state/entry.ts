@@ -31,6 +31,7 @@
  *   freeze     (26) the orders of a split: split.ts, as are the next two
  *   thaw       (27)
  *   retire     (28)
+ *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -72,6 +73,7 @@ export const EntryKind = {
   Freeze: 26,
   Thaw: 27,
   Retire: 28,
+  Replace: 30,
 } as const;
 
 export const OUTCOME_KINDS: readonly number[] = [

@@ -1,21 +1,23 @@
 /**
- * The effects of a shard that have failed for good, and whose definition has no `failed`. They never run again. They are
- * kept for operators, also when their object is removed. Part of the shard's replicated state, from feature level 4 on.
+ * The effects of a shard that have failed for good, and whose definition has no `failed`, and those whose object an import
+ * has replaced. They never run again. They are kept for operators, even when their object is removed.
+ * Part of the shard's replicated state, from feature level 4 on.
  *
  *   frame    varint number, varint task, message (entry.ts), text id of the effect, varint attempts, failure
  *   failure  varint time, text reason, text of the error as in a task
  *   forget   varint count, tasks
+ *   replace  failure, bytes of an entry with outcomes
  */
 import { LIMITS } from "../../../shared/limits.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { bytesOf, type EffectTask, effectNameOf } from "./task-store.js";
+import { bytesOf, effectNameOf } from "./task-store.js";
 
 /** Why and when an effect was given up. */
 export interface FinalFailure {
   readonly timeMs: number;
-  /** "refused", or the code that `failed` would have got. */
+  /** "refused", "replaced", or the code that `failed` would have got. */
   readonly reason: string;
   readonly error: string;
 }
@@ -28,6 +30,9 @@ export interface GivenUp extends Message, FinalFailure {
   readonly label: string;
   readonly attempts: number;
 }
+
+/** An effect, or its result, which has no count of attempts. */
+type Unfinished = Message & Pick<GivenUp, "id" | "label"> & { readonly attempts?: number };
 
 export class GivenUpEffects {
   /** By task, oldest first. */
@@ -49,7 +54,7 @@ export class GivenUpEffects {
     return this.stored.filter((effect) => nowMs < expiryOf(effect));
   }
 
-  add({ id, type, key, name, args, label, attempts }: EffectTask, failure: FinalFailure): void {
+  add({ id, type, key, name, args, label, attempts = 0 }: Unfinished, failure: FinalFailure): void {
     this.expire(failure.timeMs);
     // The number must follow from the stored effects alone, because a snapshot has nothing else.
     const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
@@ -142,4 +147,8 @@ export function forgetEntry(effects: readonly GivenUp[]): Uint8Array {
   const w = beginEntry(EntryKind.Forget).varint(effects.length);
   for (const { id } of effects) w.varint(id);
   return w.finish();
+}
+
+export function replaceEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
+  return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
 }

@@ -16,7 +16,7 @@ import type { Table } from "../table/port.js";
 import { type Declaration, type IndexPage, LEFT_OUT } from "./data-changes.js";
 import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
 
-const SETS = "indexSets";
+export const SETS = "indexSets";
 const ENTRIES = "entries";
 
 export interface StoredIndex {
@@ -66,7 +66,7 @@ export class IndexSets {
     this.#owner = owner;
     this.#rows = owner.rows;
     for (const type of this.#rows.keys(SETS, {}, Number.POSITIVE_INFINITY)) {
-      this.#sets.set(type, decodeValue(bytesOfRow(this.#rows.get(SETS, type) ?? "")) as IndexSet);
+      this.#sets.set(type, readIndexSet(this.#rows.get(SETS, type) ?? ""));
     }
   }
 
@@ -179,6 +179,10 @@ export class IndexSets {
     this.#sets.set(type, set);
     this.#rows.set(SETS, type, latin1Of(encodeValue(set, SETS)));
   }
+}
+
+export function readIndexSet(row: string): IndexSet {
+  return decodeValue(bytesOfRow(row)) as IndexSet;
 }
 
 /** True if a shard with this set has exactly these indexes. */

@@ -38,13 +38,14 @@ import {
   type Announcement,
   EntryKind,
   FIRST_LEVEL,
+  OUTCOME_KINDS,
   readKind,
   readLevel,
   readVersions,
   type Versions,
 } from "./entry.js";
 import { fireNamed } from "./expiry.js";
-import { GivenUpEffects, writeGivenUp } from "./given-up.js";
+import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
@@ -63,8 +64,9 @@ import {
 } from "./snapshot.js";
 import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
 import { readObject, type Stored } from "./stored-object.js";
+import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
-import { readTaskResult, type TaskListener, TaskStore, writeTask } from "./task-store.js";
+import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
@@ -215,11 +217,22 @@ export abstract class ShardMachine {
     return [...this.#announced].flatMap(([id, { versions }]) => (id === this.replicaId ? [] : [versions]));
   }
 
+  /** The highest version of a type that the code of any replica has. */
+  highestVersion(type: string): number {
+    const others = this.versionsOfOthers().map((versions) => versions.get(type) ?? 0);
+    return Math.max(this.definitions.get(type)?.version ?? 0, ...others);
+  }
+
+  /** The unfinished effects of an object, with those whose result waits, in the same order on every replica. */
+  effectsOf({ type, key }: Pick<Stored, "type" | "key">): Extract<Task, { readonly label: string }>[] {
+    const owned = this.#tasks.ownedBy(this.find(type, key)?.refs?.incarnation ?? 0);
+    return owned.filter(isOfEffect).sort((a, b) => a.id - b.id);
+  }
+
   /** The number of objects that the code of every replica refuses because a newer version wrote them, by type. */
   newerObjects(): [type: string, count: number][] {
-    const others = this.versionsOfOthers();
-    return [...this.definitions].flatMap(([type, { version }]): [string, number][] => {
-      const highest = Math.max(version, ...others.map((versions) => versions.get(type) ?? 0));
+    return [...this.definitions.keys()].flatMap((type): [string, number][] => {
+      const highest = this.highestVersion(type);
       const count = highest < (this.#written.get(type) ?? 0) ? this.#data.versionCounts.above(type, highest) : 0;
       return count === 0 ? [] : [[type, count]];
     });
@@ -250,6 +263,7 @@ export abstract class ShardMachine {
     DataOutcomes: { needs: "collections", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     TaskOutcomes: { needs: "timersAndEffects", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     AlarmOutcomes: { needs: "provenance", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
+    Replace: { needs: "replacedEffects", apply: (m, r) => m.#replace(r) },
 
     Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
     Envelopes: {
@@ -307,15 +321,27 @@ export abstract class ShardMachine {
     }
   }
 
-  #applyOutcomes(r: ValueReader, kind: number): Result {
+  #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     const entry = new EntryReader(r, this.#index, kind, this.#shared);
     const refused: number[] = [];
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
-      if (!entry.next(this.#perform)) refused.push(position);
+      if (!entry.next(perform)) refused.push(position);
     }
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
+  }
+
+  #replace(r: ValueReader): Result {
+    const [failure, outcomes] = [readFinalFailure(r), new ValueReader(r.blob())];
+    const kind = readKind(outcomes);
+    if (!OUTCOME_KINDS.includes(kind)) return MALFORMED;
+    return this.#applyOutcomes(outcomes, kind, (outcome, reader, end) => {
+      const effects = this.effectsOf(outcome);
+      const fits = this.#perform(outcome, reader, end);
+      for (const effect of effects) if (!this.#tasks.all.has(effect.id)) this.#givenUp.add(effect, failure);
+      return fits;
+    });
   }
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {

@@ -9,6 +9,9 @@
  * It decides from the state of the machine each time, so a timer or effect may move the expiry, and a runner may change.
  * Below feature level 4 there is no step 1, and the timers become tasks when the backlog has got to them.
  *
+ * An object that is too new for this host does not expire, because its work that waits for the version may move the expiry.
+ * When the version is back, that work is overdue, as after a downtime.
+ *
  * Invariant: while an object is here, the scheduler runs none of its tasks by itself, so none is in a slice twice.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -16,6 +19,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { Origin } from "../../../shared/objects/message.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { EffectHost } from "../run/effect-host.js";
+import { hasItsVersion, tooNew, workOf } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import {
   dueExpiryOf,
@@ -98,7 +102,22 @@ export class Expirer {
   /** True if the object has expired, so that a call with this origin must wait. Works on every replica. */
   hasExpired(stored: Stored | undefined, now: number, origin?: Origin): boolean {
     const expiry = dueExpiryOf(this.#replica.machine, stored, now);
-    return expiry !== undefined && (origin === undefined || !this.#effects.includes(expiry, origin));
+    if (expiry === undefined || this.#isTooNew(stored)) return false;
+    return origin === undefined || !this.#effects.includes(expiry, origin);
+  }
+
+  /**
+   * True for the due expiry of an object that is too new, and for its later timers. They are not recorded as waiting,
+   * because that would replace their times, which decide whether they run when the version is back.
+   */
+  isSuspended(task: Task, stored: Stored | undefined, now: number): boolean {
+    if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(workOf(task))) return false;
+    return task.dueMs >= (dueExpiryOf(this.#replica.machine, stored, now)?.dueMs ?? Number.POSITIVE_INFINITY);
+  }
+
+  #isTooNew(stored: Stored | undefined): boolean {
+    const definition = stored && this.#replica.machine.definitions.get(stored.type);
+    return definition !== undefined && tooNew("expiry", stored, definition) !== undefined;
   }
 
   /** Lets the overdue work of the object go before that of others. */
@@ -118,8 +137,11 @@ export class Expirer {
   }
 
   /** Call it when the scheduler reads all tasks from the machine again. */
-  dropParked(): void {
+  readAgain(): void {
+    const { machine } = this.#replica;
     for (const object of this.#objects.values()) object.parked = [];
+    for (const { all } of machine.tasks.failing.values())
+      for (const task of all) if (isEffect(task) && hasItsVersion(machine, task)) this.#effects.add(task);
   }
 
   /** Call it when the replica stops being the runner, or its state was replaced. */
@@ -226,19 +248,21 @@ export class Expirer {
   /** The tasks that run next. Empty if timers must be fired first, and undefined if the object waits or has ended. */
   #nextOf(object: Expiring, step: Step): readonly Task[] | undefined {
     const { machine } = this.#replica;
-    const expiry = dueExpiryOf(machine, machine.find(object.type, object.key), step.now);
+    const stored = machine.find(object.type, object.key);
+    const expiry = dueExpiryOf(machine, stored, step.now);
     object.deadline?.cancel();
-    if (expiry === undefined) return void this.#end(object);
+    if (expiry === undefined || this.#isTooNew(stored)) return void this.#end(object);
     if (expiry.incarnation !== object.incarnation) this.#effects.forget(object.incarnation);
     object.incarnation = expiry.incarnation;
     const canFire = shardSupports(machine.level, "fireNamed");
     if (canFire && this.#findUnfired(object, expiry, step)) return NO_TASKS;
     // All its timers up to this time are tasks.
     const firedMs = canFire && !object.isLarge ? expiry.dueMs : Math.min(expiry.dueMs, step.timerMs);
-    const owned = machine.tasks.ownedBy(expiry.incarnation);
+    const resumed = (task: Task): Task => (hasItsVersion(machine, task) ? { ...task, dueMs: 0 } : task);
+    const owned = machine.tasks.ownedBy(expiry.incarnation).map(resumed);
     const timers = owned.filter(({ kind, dueMs }) => kind === TaskKind.Timer && dueMs < expiry.dueMs);
     const alarm = machine.tasks.alarmOf(object.type, object.key);
-    const due = [...timers, ...(alarm === undefined ? [] : [alarm])].filter(({ dueMs }) => dueMs <= firedMs);
+    const due = [...timers, ...(alarm === undefined ? [] : [resumed(alarm)])].filter(({ dueMs }) => dueMs <= firedMs);
     const results = owned.filter(({ kind, dueMs }) => kind === TaskKind.Result && dueMs <= step.now);
     if (due.length > 0) return [...due, ...results].sort(compareTasks);
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);

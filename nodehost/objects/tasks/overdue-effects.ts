@@ -1,5 +1,6 @@
 /**
- * Knows the effects that an expiry waits for, and for how long: those of the object's overdue timers and alarm.
+ * Knows the effects that an expiry waits for, and for how long: those of the object's overdue timers and alarm, and those
+ * that have waited for their version.
  *
  * Each gets its first attempt, however long it waits for a slot. Retries, and the effects that `done` and `failed` start
  * in turn, have until `timeoutMs` after the beginning of that attempt.
@@ -38,7 +39,11 @@ export class OverdueEffects {
   onTask(task: EffectTask): void {
     const wait = this.#waits.get(task.incarnation);
     if (wait?.effects.has(task.id) === true) this.#note(task, wait);
-    else if (this.starting.has(task.incarnation) && !hasBegun(task)) this.#note(task, this.#waitOf(task));
+    else if (this.starting.has(task.incarnation) && !hasBegun(task)) this.add(task);
+  }
+
+  add(task: EffectTask): void {
+    this.#note(task, this.#waitOf(task));
   }
 
   /** The time of an object that has expired goes on counting for the effects that follow. */
@@ -84,7 +89,7 @@ export class OverdueEffects {
     const { incarnation } = expiry;
     const found = owned.filter((task) => isOfEffect(task) && this.includes(expiry, { taskId: task.id, incarnation }));
     if (this.#waits.get(incarnation)?.isComplete !== true) {
-      for (const task of found) if (isEffect(task)) this.#note(task, this.#waitOf(task));
+      for (const task of found) if (isEffect(task)) this.add(task);
     }
     const wait = this.#waits.get(incarnation);
     if (wait === undefined) return [];

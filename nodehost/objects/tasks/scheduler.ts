@@ -166,7 +166,7 @@ export class Scheduler {
     const old = this.#heaps;
     if (old !== undefined && old.timed.size + old.arrived.size <= 2 * tasks.all.size + SLICE_TASKS) return old;
     waiting.clear();
-    expirer.dropParked();
+    expirer.readAgain();
     const heaps = { timed: new TaskHeap([]), arrived: new TaskHeap([]) };
     const own = [...tasks.all.values()].filter((task) => !isEffect(task));
     for (const task of own) heapOf(heaps, task).push(crashGuard.scheduled(task));
@@ -218,9 +218,10 @@ export class Scheduler {
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
-    const hasExpired =
-      expirer.has(task) || (hasDueTimers(machine, now) && expirer.hasExpired(machine.find(task.type, task.key), now));
-    if (!hasExpired) return waiting.joins(task);
+    const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
+    // Other code reads all tasks again, so the heaps need not keep this one.
+    if (expirer.isSuspended(task, stored, now)) return true;
+    if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (stops("expired", workOf(task))) {
       expirer.hurry(task);
       waiting.add(task, () => (expirer.has(task) ? expiredText(task) : undefined));

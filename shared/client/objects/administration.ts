@@ -126,8 +126,9 @@ export class Administration {
   }
 
   /** @internal */
-  async *storedKeys(type: string, prefix = ""): AsyncGenerator<string> {
+  async *storedKeys(type: string, prefix = "", onlyRefused = false): AsyncGenerator<string> {
     const read = async (shardId: ShardId, after: string | undefined) => {
+      if (onlyRefused) return await this.#operate(shardId, "refused", { type, after, prefix });
       const page = await this.#operate(shardId, "keys", { type, after, prefix });
       return { page, next: page.at(-1) };
     };

@@ -80,7 +80,7 @@ export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {
   const sizesOf = async (objects: Operations["sizes"][0]["objects"]): Promise<Operations["sizes"][1]> => {
     const found = new Map<unknown, Operations["sizes"][1][number] | undefined>();
     for (const [shardId, own] of await byShard(shards, objects)) {
-      const sizes = await across(shardId, "sizes", { objects: own });
+      const sizes = await across(shardId, "sizes", { objects: own, withEffects: true });
       for (const [at, object] of own.entries()) found.set(object, sizes[at]);
     }
     return objects.map((object) => found.get(object) ?? []);

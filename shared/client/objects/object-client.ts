@@ -199,7 +199,7 @@ export interface ObjectClient {
   ): Promise<AmendedCounts>;
 
   /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
-  storedKeys(type: string, prefix?: string): AsyncGenerator<string>;
+  storedKeys(type: string, prefix?: string, onlyRefused?: boolean): AsyncGenerator<string>;
 
   /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
   close(): void;

@@ -1,5 +1,5 @@
-/** Finds the collections that an import with `replace` would leave without rows. */
-import type { EncodedRecord, Operate } from "../../objects/operations.js";
+/** Finds the rows and effects that an import with `replace` would delete. */
+import { EFFECTS, type EncodedRecord, type Operate } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
@@ -9,19 +9,24 @@ export interface Replacement {
   readonly covered: readonly string[];
 }
 
-/** Resolves to a warning for each record that replaces rows by none, and to undefined for the others. */
-export async function lostRows(
+/** Resolves to a warning for each record that ends effects or replaces rows by none, and to undefined for the others. */
+export async function lossesOf(
   operators: { readonly operate: Operate; readonly operateOnce?: Operate },
   shardId: ShardId,
   replacements: readonly Replacement[],
 ): Promise<(string | undefined)[]> {
   const { operate, operateOnce = operate } = operators;
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
-  const sizes = await operateOnce(shardId, "sizes", { objects });
+  const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true });
   return replacements.map(({ record, covered }, at) => {
     const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !covered.includes(name));
     if (lost.length === 0) return undefined;
-    const rows = lost.map(([name, size]) => `${size} rows of ${name}`).join(" and ");
-    return `replacing ${nameOf(record)} deletes its ${rows}, because the import has none for them`;
+    const rows = lost.flatMap(([name, size]) => (name === EFFECTS ? [] : `${size} rows of ${name}`)).join(" and ");
+    const effects = new Map(lost).get(EFFECTS);
+    const losses = [
+      rows && `deletes its ${rows}, because the import has none for them`,
+      effects && `gives up its ${effects} unfinished effects, which may have happened: neither done nor failed runs`,
+    ];
+    return `replacing ${nameOf(record)} ${losses.filter(Boolean).join(", and ")}`;
   });
 }

@@ -20,7 +20,7 @@ import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
-import { lostRows, type Replacement } from "./replaced-rows.js";
+import { lossesOf, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
 import { NO_SUCCESSORS, pagesOfEach } from "./successors.js";
 import { checkProvenance, TimerImport } from "./timer-transfer.js";
@@ -248,11 +248,13 @@ class Pass {
   /** An index function may throw for any state, so a host must check each record of such a type. */
   async #needsHost({ shardId, record }: Entry): Promise<boolean> {
     const { indexes = [] } = await this.#statusOf(shardId);
-    return indexes.some(({ type }) => type === record.type) || (await this.#mayLoseRows(shardId));
+    return indexes.some(({ type }) => type === record.type) || (await this.#mayHaveLosses(shardId));
   }
 
-  async #mayLoseRows(shardId: ShardId): Promise<boolean> {
-    return this.#looksForLosses && (await this.#statusOf(shardId)).rows !== undefined;
+  async #mayHaveLosses(shardId: ShardId): Promise<boolean> {
+    if (!this.#looksForLosses) return false;
+    const { rows, effects } = await this.#statusOf(shardId);
+    return rows !== undefined || effects !== undefined;
   }
 
   async #statusOf(shardId: ShardId): Promise<ObjectShardStatus> {
@@ -293,7 +295,7 @@ class Pass {
   async #flush(shardId: ShardId): Promise<void> {
     const { entries: all = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
-    const losses = (await this.#mayLoseRows(shardId)) ? await lostRows(this.#parts, shardId, all) : [];
+    const losses = (await this.#mayHaveLosses(shardId)) ? await lossesOf(this.#parts, shardId, all) : [];
     const entries = all.filter((entry, at) => {
       const loss = losses[at];
       if (loss !== undefined) this.#warn(entry.place, loss);

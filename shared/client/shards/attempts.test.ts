@@ -101,3 +101,16 @@ test("after one silent host, a command goes only to a host that has answered a p
     ],
   );
 });
+
+test("an object that is too new is asked for once on each replica, unless one may serve it later", async () => {
+  const tooNew = new OpError("DL_ERR_VERSION", "", { fields: { reason: "tooNew" } });
+  const hosts = { ...HOSTS, of: () => ["a", "b", "c"].map((address) => ({ address }) as HostClient) };
+  const run = (last: OpError) => {
+    const errors = [tooNew, tooNew, last];
+    const call = () => (errors.length > 0 ? Promise.reject(errors.shift()) : Promise.resolve("second round"));
+    return new Attempts(hosts, 1, undefined, { call, again: canRetryOnAnotherHost }).run(HANG_MS);
+  };
+  await assert.rejects(run(tooNew), tooNew);
+  await assert.rejects(run(new OpError("DL_ERR_UNREACHABLE", "c", { outcome: "rejected" })), tooNew);
+  assert.equal(await run(new OpError("DL_ERR_SHARD_NOT_READY")), "second round");
+});

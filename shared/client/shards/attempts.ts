@@ -8,7 +8,7 @@
 
 import { performance } from "node:perf_hooks";
 import { backoffMs } from "../../codec/backoff.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasReason, isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError } from "../hosts/call-stream.js";
@@ -116,6 +116,9 @@ export class Attempts<T> implements Settler<T> {
   #isDenied = false;
   /** Hosts that were not reached in this round. */
   #unreached = 0;
+  /** A host's refusal of an object that is too new, and whether another host of this round may serve it later. */
+  #tooNew: OpError | undefined;
+  #mayBeServed = false;
 
   constructor(hosts: Hosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: Attempt<T>) {
     this.#hosts = hosts;
@@ -167,6 +170,8 @@ export class Attempts<T> implements Settler<T> {
     this.#isBusy = false;
     this.#isDenied = true;
     this.#unreached = 0;
+    this.#tooNew = undefined;
+    this.#mayBeServed = false;
     try {
       if (this.#rounds > 0) this.#shardId = this.#attempt.locate?.() ?? this.#shardId;
       const hosts = this.#hosts.of(this.#shardId, this.#from);
@@ -212,6 +217,7 @@ export class Attempts<T> implements Settler<T> {
     const outsider = isCutOff ? this.#hosts.forwarders(hosts).find((host) => !hosts.includes(host)) : undefined;
     if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
     else if (asked > 0 && this.#isDenied) this.#reject(this.#last);
+    else if (this.#tooNew !== undefined && !this.#mayBeServed) this.#reject(this.#tooNew);
     else this.#pause();
   }
 
@@ -288,6 +294,8 @@ export class Attempts<T> implements Settler<T> {
     // An error of a replica of the shard says more than an error of a host without a replica.
     if (this.#last === undefined || isOfShard(error) || !isOfShard(this.#last)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
+    if (hasReason(error, "tooNew")) this.#tooNew = error;
+    else this.#mayBeServed ||= isOfShard(error);
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
     return true;
   }

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { collection } from "./collection.js";
+import { defineObject } from "./define.js";
+
+const BASE = { version: 12, initial: (): string[] => [], commands: {} };
+
+test("a state or row passes the steps above its version, in the order of their numbers", () => {
+  const { migrate } = defineObject("a", {
+    ...BASE,
+    migrate: { 10: (old, { key }) => [...old, `10 ${key}`], 2: (old: string[]) => [...old, "2"] },
+  });
+  const states = [1, 2, 9, 10].map((from) => migrate?.([], from, { key: "k" }));
+  assert.deepEqual(states, [["2", "10 k"], ["10 k"], ["10 k"], []]);
+  assert.match(String(migrate), /\[\.\.\.old, "2"\]/, "its text changes with that of a step");
+  const rows = collection<number, number>({ migrate: { 2: (old) => old * 100, 3: (old, key) => old + key } });
+  assert.deepEqual([rows.migrate?.(5, 1, 7), rows.migrate?.(5, 2, 7)], [507, 12]);
+});
+
+test("steps that could not run are refused, and so is one that returns nothing", () => {
+  for (const [steps, message] of [
+    [{ 1: String }, /has a step "1"/],
+    [{ v2: String }, /has a step "v2"/],
+    [{ 2: 5 }, /step 2 of .* must be a function/],
+    [{ 13: String }, /has a step 13, but "version" is 12/],
+  ] as const) {
+    const migrate = steps as never;
+    assert.throws(() => defineObject("a", { ...BASE, migrate }), message);
+    assert.throws(() => defineObject("a", { ...BASE, collections: { rows: collection({ migrate }) } }), message);
+  }
+  for (const step of [() => {}, async () => 1])
+    assert.throws(() => collection({ migrate: { 2: step, 3: () => 1 } }).migrate?.(0, 1, 1), /step 2 .* synchronous/);
+});

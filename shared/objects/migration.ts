@@ -1,0 +1,42 @@
+/** `migrate` as one step for each version. Definitions hold the steps as one function, so hosts know only that form. */
+import { invalid } from "../codec/arguments.js";
+import { shown } from "./order.js";
+import { isPromised } from "./schemas.js";
+import { isPlain } from "./value.js";
+
+/** Registered, because another copy of this package may have made the definition. */
+const VERSIONS = Symbol.for("drumline.migrationSteps");
+
+type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
+
+/** Returns the function for either form of `migrate`. Throws DL_ERR_INVALID_ARGUMENT. */
+export function migrationOf(what: string, given: unknown): Migrate {
+  if (typeof given === "function") return given as Migrate;
+  if (!isPlain(given)) throw invalid(`${what} is ${shown(given)}, expected a function, or steps: { 2: (old) => … }`);
+  const steps = Object.entries(given).map(([name, run]) => {
+    const version = /^[1-9]\d*$/.test(name) ? Number(name) : 0;
+    if (version < 2) throw invalid(`${what} has a step "${name}", expected the version that it converts to, from 2`);
+    if (typeof run !== "function") throw invalid(`step ${name} of ${what} must be a function`);
+    return { version, run };
+  });
+  steps.sort((a, b) => a.version - b.version);
+  const migrate: Migrate = (old, from, owner) => {
+    let value = old;
+    for (const { version, run } of steps) {
+      if (version <= from) continue;
+      value = run(value, owner);
+      if (value === undefined || isPromised(value))
+        throw invalid(`step ${version} of ${what} must be synchronous, and return the converted value`);
+    }
+    return value;
+  };
+  // Hosts notice by its text that a function was corrected.
+  const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
+  return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
+}
+
+/** Throws if a step converts to a version above that of its type. */
+export function checkSteps(what: string, migrate: unknown, version: number): void {
+  const last: number = Object(migrate)[VERSIONS]?.at(-1) ?? 0;
+  if (last > version) throw invalid(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);
+}
