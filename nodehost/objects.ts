@@ -10,9 +10,9 @@ export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export {
   type Collection,
   type CollectionDefinition,
-  type Migration,
   collection,
   type ListOptions,
+  type Migration,
   type ReadonlyCollection,
   type Row,
 } from "../shared/objects/collection.js";

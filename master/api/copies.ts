@@ -3,16 +3,16 @@
  * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
  */
 
-import { defaultAfterCreation } from "../db/index.js";
-import { REPEATED_IDS } from "../../shared/objects/message.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import {
   areFirstSlots,
   checkSupported,
   copyStateOf,
+  defaultAfterCreation,
   isRestoring,
   KEYSPACE_SHARDS_MAX,
   type MasterView,

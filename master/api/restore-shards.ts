@@ -2,13 +2,14 @@
  * RestoreShards: brings back shards of which no member has data any more, from the directory of a backup. It creates an
  * operation per shard in shard 0, which completes without the caller (master/plan/repair/restore.ts).
  */
-import { REPEATED_IDS } from "../../shared/objects/message.js";
+
 import * as path from "node:path";
 import { uploadedPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkSupported, type MasterView, retirementOf } from "../db/index.js";
 import { checkNotSplitSince, readManifest } from "../loop/index.js";

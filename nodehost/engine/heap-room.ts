@@ -126,7 +126,10 @@ export class HeapRoom {
     return user && commands.some((command) => user[ONLY_DELETES]?.(command) === false) ? refusal : undefined;
   }
 
-  onPulse({ hostId, raftAddress }: Hello, { isFull, liveBytes, limitBytes }: HeapPulse): void {
+  onPulse(
+    { hostId, raftAddress }: Pick<Hello, "hostId" | "raftAddress">,
+    { isFull, liveBytes, limitBytes }: HeapPulse,
+  ): void {
     const untilMs = this.#options.ports.env.now() + PEER_FULL_MS;
     const error = refusalBy(`the host at ${raftAddress}`, liveBytes, limitBytes);
     for (const target of [hostId, raftAddress]) {

@@ -574,9 +574,15 @@ export const OPERATIONS = {
   /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
   checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
   /** What an import would replace. Hosts before 0.4 lack it. */
-  sizes: operation<{ readonly objects: readonly ObjectName[]; readonly withEffects?: boolean }, readonly CollectionSizes[]>({
+  sizes: operation<
+    { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean },
+    readonly CollectionSizes[]
+  >({
     role: "admin",
-    parse: fields(({ objects, withEffects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))), withEffects: withEffects === true })),
+    parse: fields(({ objects, withEffects }) => ({
+      objects: pageOf(objects).map((one) => objectNameOf(Object(one))),
+      withEffects: withEffects === true,
+    })),
   }),
   /**
    * Stores rows for an object that an import writes later. Parts count from 0. With `rowVersion` it checks that rows may

@@ -33,7 +33,7 @@ const {
     .addOption(
       new Option(
         "--workload <name>",
-        "objects: accounts beside objects with bugs, wrong clocks, splits, and a restored backup",
+        "objects: accounts beside objects with bugs, wrong clocks, splits, releases, rollbacks, and a restored backup",
       )
         .choices(["kv", "objects"])
         .default("kv"),

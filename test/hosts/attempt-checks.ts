@@ -65,7 +65,9 @@ function counts({ end }: Run): boolean {
 /** A host that stops without a quorum cannot store a result, and requeues that attempt, too. */
 function mayBeRequeued({ end }: Run, next: Run, { incidents }: History): boolean {
   if (end?.how !== "returned") return false;
-  const stops = incidents.filter(({ fault }) => ["downtime", "rollingRestart", "killedStop"].includes(fault));
+  const stops = incidents.filter(({ fault }) =>
+    ["downtime", "rollingRestart", "killedStop", "release", "rollback"].includes(fault),
+  );
   return stops.some(({ fromMs, toMs }) => end.atMs <= toMs && fromMs <= next.beganMs);
 }
 

@@ -2,15 +2,14 @@
 import { isOpError } from "../../nodehost/index.js";
 import type { Random } from "../../shared/env/env.js";
 import { returnedBy } from "../../shared/objects/handle.js";
-import type { Look } from "./errand-history.js";
-import { IMMORTAL, MAIL, MORTAL, TIMERS } from "./errands.js";
+import type { History, Look } from "./errand-history.js";
+import { IMMORTAL, ledgerOf, MAIL, MORTAL, type Note, TIMERS } from "./errands.js";
 import { DOWNTIME_MS, type DowntimeHooks } from "./object-faults.js";
 import type { SimObjects } from "./sim-objects.js";
 
 const KEYS = [...MORTAL, ...IMMORTAL];
-export const TELLERS = ["8", "9", "10", "11"];
+const TELLERS = ["8", "9", "10", "11"];
 const STARTED = ["patient", "patient", "brief", "brief", "brief", "once", "once", "long"];
-const PAUSE_MS = 200;
 const SESSIONS = 10;
 const SESSION_MS = DOWNTIME_MS / 2;
 /** Visitors come while the hosts start, and while expiries wait. */
@@ -41,16 +40,23 @@ export class ErrandClients implements DowntimeHooks {
     this.#random = objects.cluster.world.random;
   }
 
-  async callWhile(goesOn: (round: number) => boolean): Promise<void> {
+  /** Calls that arrive together run as one batch. */
+  async call(): Promise<void> {
     const random = this.#random;
-    for (let round = 0; goesOn(round); round++) {
-      await this.#objects.pause(random.int(PAUSE_MS));
-      // Calls that arrive together run as one batch.
-      const [key = "", host] = [KEYS[random.int(KEYS.length)], random.int(3)];
-      await Promise.all(
-        Array.from({ length: 1 + random.int(3) }, () => this.#call(key, ...anyCall(random, key), host)),
-      );
-    }
+    const [key = "", host] = [KEYS[random.int(KEYS.length)], random.int(3)];
+    await Promise.all(Array.from({ length: 1 + random.int(3) }, () => this.#call(key, ...anyCall(random, key), host)));
+  }
+
+  async readAll(): Promise<Pick<History, "ledgers" | "lives" | "looks">> {
+    const read = async (key: string) =>
+      returnedBy(await this.#objects.call(key, "state")) as { life: number; notes: Note[] };
+    const ledgers = [...this.keys, ...TELLERS].map(async (key) => [key, (await read(ledgerOf(key))).notes] as const);
+    const lives = this.keys.map(async (key) => [key, (await read(key)).life] as const);
+    return {
+      ledgers: new Map(await Promise.all(ledgers)),
+      lives: new Map(await Promise.all(lives)),
+      looks: this.looks,
+    };
   }
 
   /** Opens sessions whose timers and expiry will all be overdue. */

@@ -1,6 +1,6 @@
 /** Everything that is known about a run of errands.ts after all work has ended. */
 import type { Note, Run } from "./errands.js";
-import type { Incident } from "./object-faults.js";
+import { type Incident, RECOVERY_MS } from "./object-faults.js";
 
 /** What a run must meet for its invariants to mean something. The checks count these. */
 export const SITUATIONS = [
@@ -16,6 +16,15 @@ export const SITUATIONS = [
   "visit after expiry",
   "overdue effect done",
   "overdue effect unfinished",
+  "old work",
+  "old row",
+  "old state",
+  "refused",
+  "work waits",
+  "effect replaced",
+  "restore",
+  "split published",
+  "split aborted",
 ] as const;
 export type Situation = (typeof SITUATIONS)[number];
 
@@ -38,9 +47,6 @@ export interface History {
   readonly nowMs: number;
   count(situation: Situation): void;
 }
-
-/** A proposal that a fault has lost is noticed within this time. */
-const RECOVERY_MS = 2_000;
 
 /** The faults and stops that were under way between these times, or had ended shortly before. */
 export function incidentsBetween({ incidents }: History, fromMs: number, toMs: number): Incident[] {

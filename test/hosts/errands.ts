@@ -1,5 +1,5 @@
 /**
- * An application that uses effects, timers, expiry and replies. It knows only the public interface of objects.
+ * A type that uses effects, timers, expiry and replies. It knows only the public interface of objects.
  * errand-checks.ts and attempt-checks.ts have its invariants.
  *
  * Each execution of a command draws a new token, so an execution that was not committed leaves a token that is in no

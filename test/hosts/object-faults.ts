@@ -1,7 +1,8 @@
-/** Injects faults and planned stops into simulated hosts with objects, one after the other, and records them. */
+/** Injects faults and planned stops into simulated hosts with objects, and records them. */
 import type { SimCluster } from "./sim-cluster.js";
 
-export const OBJECT_FAULTS = [
+/** These follow each other, so that a quorum returns. */
+export const HOST_FAULTS = [
   "crash",
   "crashAll",
   "isolate",
@@ -10,8 +11,31 @@ export const OBJECT_FAULTS = [
   "rollingRestart",
   "killedStop",
   "downtime",
+  "release",
+  "rollback",
 ] as const;
+/** object-run.ts carries out the last three. */
+export const OBJECT_FAULTS = [...HOST_FAULTS, "clock", "fullDisk", "fullHeap", "split", "backup", "import"] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
+
+/** A proposal that a fault has lost is noticed within this time. */
+export const RECOVERY_MS = 2_000;
+/** These may strike between two restarts of a release. */
+const BRIEF: readonly ObjectFault[] = ["crash", "isolate", "transfer", "killedStop"];
+/** Faults that count as another one in pairs. */
+const ALIKE: Partial<Record<ObjectFault, ObjectFault>> = { crashAll: "crash", killedStop: "crash", cutOff: "isolate" };
+const FEATURES = OBJECT_FAULTS.filter((one) => !(one in ALIKE) && one !== "transfer" && one !== "rollingRestart");
+export const PAIRS: readonly string[] = FEATURES.flatMap((a, at) => FEATURES.slice(at + 1).map((b) => `${a} + ${b}`));
+
+/** Two features meet if one begins before the hosts have recovered from the other. */
+export function pairsOf(incidents: readonly Incident[]): string[] {
+  const pairs = incidents.flatMap((a) =>
+    incidents
+      .filter((b) => a.fromMs <= b.toMs + RECOVERY_MS && b.fromMs <= a.toMs + RECOVERY_MS)
+      .map((b) => `${ALIKE[a.fault] ?? a.fault} + ${ALIKE[b.fault] ?? b.fault}`),
+  );
+  return pairs.filter((pair) => PAIRS.includes(pair));
+}
 
 const HOSTS = [0, 1, 2];
 /** A downtime takes between one and two of these. */
@@ -26,8 +50,7 @@ export function replicaIdOf(shardId: number, number: number): number {
 
 /** With times of day. */
 export interface Incident {
-  /** sim-splits.ts adds the splits. */
-  readonly fault: ObjectFault | "split";
+  readonly fault: ObjectFault;
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -42,10 +65,16 @@ export interface DowntimeHooks {
 /** The part of `SimObjects` that faults need. */
 interface Hosts {
   readonly cluster: SimCluster;
+  readonly versions: number[];
   pause(ms: number): Promise<void>;
   isolate(number: number): void;
   stop(number: number): Promise<void>;
   reopen(number: number): Promise<void>;
+}
+
+interface Target {
+  readonly shardId: number;
+  readonly number: number;
 }
 
 export class ObjectFaults {
@@ -53,6 +82,9 @@ export class ObjectFaults {
   /** The events in order, for the report. */
   readonly log: string[] = [];
   #downtimes = 0;
+  #fullHostId = "";
+  /** The highest version of the application so far. */
+  #newest = 1;
   readonly #objects: Hosts;
   readonly #shards: readonly number[];
   readonly #hooks: DowntimeHooks | undefined;
@@ -63,10 +95,21 @@ export class ObjectFaults {
     this.#shards = shards;
   }
 
-  /** Makes sure that a run meets the first fault of its list, when some work is under way. */
-  async injectFirst([fault]: readonly ObjectFault[]): Promise<void> {
-    await this.#objects.pause(600);
-    if (fault !== undefined) await this.strike(fault);
+  /** Restarts all hosts at once if `crashes` says so, or if they lack the newest version, for which work may wait. */
+  async end(crashes: boolean): Promise<void> {
+    const { versions } = this.#objects;
+    const isBehind = versions.some((version) => version < this.#newest);
+    versions.fill(this.#newest);
+    if (crashes || isBehind) await this.strike("crashAll");
+  }
+
+  async record(fault: ObjectFault, work: () => Promise<void>, what: string = fault): Promise<void> {
+    const { world } = this.#objects.cluster;
+    const fromMs = world.wallClockMs;
+    this.#note(what);
+    await work();
+    this.#note(`end of ${fault}`);
+    this.incidents.push({ fault, fromMs, toMs: world.wallClockMs });
   }
 
   /** Resolves when `running` is false and all hosts work again. */
@@ -75,18 +118,23 @@ export class ObjectFaults {
     while (running()) {
       await this.#objects.pause(100 + random.int(500));
       const target = this.#drawTarget();
-      await this.strike(faults[random.int(faults.length)] ?? "transfer", target);
+      await this.strike(faults[random.int(faults.length)] ?? "transfer", [], target);
     }
   }
 
-  /** Resolves when the fault has ended. */
-  async strike(fault: ObjectFault, { shardId, number } = this.#drawTarget()): Promise<void> {
+  /** Resolves when the fault has ended. `others` are the faults of the run. */
+  async strike(fault: ObjectFault, others: readonly ObjectFault[] = [], target = this.#drawTarget()): Promise<void> {
+    if (fault === "downtime") await this.#hooks?.before();
+    if (fault === "rollback" && this.#objects.versions[0] === 1) await this.strike("release", others);
+    await this.record(fault, () => this.#carryOut(fault, others, target), `${fault} ${target.number}`);
+    // Otherwise the next fault meets the overdue work.
+    if (fault === "downtime" && this.#downtimes++ % 2 === 0) await this.#objects.pause(CATCH_UP_MS);
+  }
+
+  async #carryOut(fault: ObjectFault, others: readonly ObjectFault[], { shardId, number }: Target): Promise<void> {
     const objects = this.#objects;
     const { world, network } = objects.cluster;
     const { random } = world;
-    if (fault === "downtime") await this.#hooks?.before();
-    const fromMs = world.wallClockMs;
-    this.#note(`${fault} ${number}`);
     if (fault === "crashAll") {
       for (const each of HOSTS) objects.cluster.crash(each);
       for (const each of HOSTS) await objects.reopen(each);
@@ -103,15 +151,39 @@ export class ObjectFaults {
     } else if (fault === "transfer")
       objects.cluster.host(number).requestLeaderTransfer(shardId, replicaIdOf(shardId, random.int(3)));
     else if (fault === "rollingRestart") await this.#restartEach(number);
-    else await this.#shutDown();
-    this.#note(`end of ${fault}`);
-    this.incidents.push({ fault, fromMs, toMs: world.wallClockMs });
-    // Otherwise the next fault meets the overdue work.
-    if (fault === "downtime" && this.#downtimes++ % 2 === 0) await objects.pause(CATCH_UP_MS);
+    else if (fault === "downtime") await this.#shutDown();
+    else if (fault === "release" || fault === "rollback") {
+      const version = fault === "release" ? ++this.#newest : Math.min(...objects.versions) - 1;
+      await this.#restartEach(
+        number,
+        version,
+        BRIEF.filter((one) => others.includes(one)),
+      );
+      // The new version must get to write something, and the old one to refuse it.
+      await objects.pause(2_000);
+    } else {
+      this.#afflict(fault, number, true);
+      await objects.pause(300 + random.int(900));
+      this.#afflict(fault, number, false);
+    }
+  }
+
+  /** A full heap is the pulse with which a host tells of it. test/hosts/heaps.test.ts has the measurement. */
+  #afflict(fault: ObjectFault, number: number, isOn: boolean): void {
+    const { cluster } = this.#objects;
+    const machine = cluster.machine(number);
+    if (fault === "clock") machine.clockAheadMs = isOn ? DOWNTIME_MS : 0;
+    else if (fault === "fullDisk") machine.disk.capacityBytes = isOn ? 0 : Number.MAX_SAFE_INTEGER;
+    else {
+      this.#fullHostId = (isOn && machine.host?.hostId) || this.#fullHostId;
+      const hello = { hostId: this.#fullHostId, raftAddress: machine.address };
+      for (const { host } of cluster.machines)
+        host?.heapRoom.onPulse(hello, { kind: "heap", isFull: isOn, liveBytes: 9, limitBytes: 10 });
+    }
   }
 
   /** The host of a leader, because that runs the commands and effects. */
-  #drawTarget(): { readonly shardId: number; readonly number: number } {
+  #drawTarget(): Target {
     const { cluster } = this.#objects;
     const shardId = this.#shards[cluster.world.random.int(this.#shards.length)] ?? 1;
     const leader = cluster.leaderNow(shardId);
@@ -119,7 +191,7 @@ export class ObjectFaults {
   }
 
   /** As a deployment does it: the next host stops when the last one is ready. */
-  async #restartEach(first: number): Promise<void> {
+  async #restartEach(first: number, version?: number, between: readonly ObjectFault[] = []): Promise<void> {
     const objects = this.#objects;
     for (const offset of HOSTS) {
       const number = (first + offset) % HOSTS.length;
@@ -128,7 +200,10 @@ export class ObjectFaults {
       await objects.stop(number);
       this.#note(`host ${number} has stopped`);
       await objects.pause(objects.cluster.world.random.int(200));
+      if (version !== undefined) objects.versions[number] = version;
       await objects.reopen(number);
+      const fault = between[objects.cluster.world.random.int(3 * between.length + 1)];
+      if (fault !== undefined) await this.strike(fault);
     }
   }
 

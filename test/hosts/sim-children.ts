@@ -25,7 +25,6 @@ export class SimChildren {
   readonly #registry: SimRegistry;
   readonly #births = new Set<Birth>();
   readonly #apps = new WeakMap<NodeHost, App>();
-  repairs = 0;
 
   constructor(objects: SimObjects, registry: SimRegistry) {
     this.#objects = objects;
@@ -99,7 +98,6 @@ export class SimChildren {
       if (host.hasNodeInfo(shardId, replicaId))
         await host.restartReplica(shardId, replicaId, new Map([[app.name, app]]));
       else await host.startApp(new Map(), true, app, { shardId, replicaId, ...SETTINGS });
-      this.repairs += 1;
     }
   }
 }

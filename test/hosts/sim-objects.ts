@@ -20,6 +20,7 @@ import {
 import { defined } from "../../shared/assert.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import type { Env } from "../../shared/env/env.js";
+import { operateWith } from "../../shared/objects/operations.js";
 import { isOperationCall } from "../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
@@ -32,6 +33,7 @@ export const SHARDS = [1, 2];
 const ATTEMPT_MS = 400;
 /** Short logs, so that replicas that were away get snapshots. */
 export const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
+const PASSING = ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_HEAP_FULL"];
 const RTT_MS = 20;
 const HANDOVER_MS = 1_000;
 /** Room for a few objects, so that most are read from the disk again. */
@@ -58,10 +60,12 @@ export interface SimKeyspace {
 }
 
 /** A function is called at each start of a host, so that the code of an effect can know its process. */
-type Module = ObjectDefinition | ((process: Process) => ObjectDefinition);
+type Module = ObjectDefinition | ((process: Process) => ObjectDefinition | ObjectDefinition[]);
 
 interface Process {
+  /** Its wall clock is right, whatever that of the machine says. */
   readonly env: Env;
+  readonly version: number;
   /** Of its host. */
   readonly number: number;
   isStopping(): boolean;
@@ -74,6 +78,9 @@ export function shardOf(key: string): number {
 export class SimObjects {
   readonly #batches: SimBatch[] = [];
   readonly cluster: SimCluster;
+  /** The version of the application with which each host starts. */
+  readonly versions = [1, 1, 1];
+  readonly operate = operateWith((call) => this.send(call));
   readonly #keyspace: SimKeyspace | undefined;
   readonly #module: Module;
   readonly #options: SimObjectsOptions;
@@ -112,8 +119,23 @@ export class SimObjects {
 
   /** Opens a host again after a crash or a stop, with its replicas. */
   async reopen(number: number, module = this.#module): Promise<void> {
-    await this.cluster.openHost(number);
+    const { disk } = this.cluster.machine(number);
+    // A simulated disk has no reserve on which a host could start.
+    disk.capacityBytes = Number.MAX_SAFE_INTEGER;
+    const host = await this.cluster.openHost(number);
+    if (host.clock.now() > this.cluster.world.wallClockMs) this.#tellTime(host);
     await this.#start(number, module);
+  }
+
+  /** Lets time pass at once, while the hosts run. */
+  skip(forMs: number): void {
+    this.cluster.world.skip(forMs);
+    for (const { number } of this.cluster.machines) this.#tellTime(this.cluster.host(number));
+  }
+
+  /** As the masters do it. test/system-sim/wrong-clocks.test.ts has their vote. */
+  #tellTime(host: NodeHost): void {
+    host.clock.learn(this.cluster.world.wallClockMs, this.cluster.world.nowMs);
   }
 
   /** The state machines of all running replicas of these shards. */
@@ -127,7 +149,7 @@ export class SimObjects {
     return this.send(this.callOf(key, name, args), first);
   }
 
-  /** A call with a new id. */
+  /** A call of the first type, with a new id. */
   callOf(key: string, name: string, args: readonly unknown[] = []): ObjectCall {
     const { world } = this.cluster;
     this.#number += 1;
@@ -136,7 +158,7 @@ export class SimObjects {
   }
 
   async send(call: ObjectCall, first = 0): Promise<ObjectAnswer> {
-    return await this.#retry(first, (number) => this.#attempt(number, call));
+    return await this.#retry(first, (number) => this.attempt(number, call));
   }
 
   #shardOf(key: string): number {
@@ -198,10 +220,16 @@ export class SimObjects {
   async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
     const env = envOf(host);
-    const definition =
-      "commands" in module ? module : module({ env, number, isStopping: () => this.#stopping.has(host) });
-    const app = this.#appOf(definition, number, env);
-    this.#type = definition.name;
+    const { wallClockMs } = this.cluster.env;
+    const process = {
+      env: { ...env, wallClockMs },
+      number,
+      version: this.versions[number] ?? 1,
+      isStopping: () => this.#stopping.has(host),
+    };
+    const definitions = ["commands" in module ? module : module(process)].flat();
+    const app = this.#appOf(definitions, number, env);
+    this.#type = definitions[0]?.name ?? "";
     objectCalls(host, {
       commandLimitMs: 0,
       effectsFinishMs: this.#options.effectsFinishMs,
@@ -216,10 +244,10 @@ export class SimObjects {
     if (this.#keyspace !== undefined) await this.#keyspace.start(number, app);
   }
 
-  #appOf(definition: ObjectDefinition, number: number, env: Env): App {
+  #appOf(types: ObjectDefinition[], number: number, env: Env): App {
     const giveWay = async (): Promise<void> => {};
-    if (this.#options.storage !== "disk") return objectApp("objects", [definition], { giveWay });
-    const definitions = new Map([[definition.name, definition]]);
+    if (this.#options.storage !== "disk") return objectApp("objects", types, { giveWay });
+    const definitions = new Map(types.map((type) => [type.name, type]));
     const openLmdb = defined(this.#lmdbs[number], "the disk of a host").openerOf(env);
     const options = { giveWay, cache: new SlotCache(CACHE_BYTES), openLmdb };
     return {
@@ -234,10 +262,10 @@ export class SimObjects {
   async deliver(call: ObjectCall): Promise<ObjectAnswer> {
     const { random } = this.cluster.world;
     const fate = random.int(10);
-    if (fate > 1) return await this.#attempt(random.int(3), call);
+    if (fate > 1) return await this.attempt(random.int(3), call);
     if (fate === 1)
       this.pause(random.int(1000))
-        .then(() => this.#attempt(random.int(3), call))
+        .then(() => this.attempt(random.int(3), call))
         .catch(() => {});
     throw new OpError("DL_ERR_TIMEOUT");
   }
@@ -247,13 +275,13 @@ export class SimObjects {
       try {
         return await attempt(at);
       } catch (error) {
-        if (!isOpError(error) || !(error.retryable || error.code === "DL_ERR_SHARD_NOT_FOUND")) throw error;
+        if (!isOpError(error) || !(error.retryable || PASSING.includes(error.code))) throw error;
       }
       await this.pause(10 + this.cluster.world.random.int(40));
     }
   }
 
-  async #attempt(number: number, call: ObjectCall): Promise<ObjectAnswer> {
+  async attempt(number: number, call: ObjectCall): Promise<ObjectAnswer> {
     // Half of the calls arrive as those of a block do.
     const isAlone = isOperationCall(call) || (call.id?.number ?? 0) % 2 === 1;
     const objects = this.cluster.machine(number).host?.objects;

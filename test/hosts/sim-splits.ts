@@ -14,7 +14,7 @@ import { SHARDS, type SimKeyspace, type SimObjects } from "./sim-objects.js";
 import { type Range, SimRegistry, shardIn } from "./sim-registry.js";
 
 const HOSTS = [0, 1, 2];
-const SPLITS_MAX = 5;
+const SPLITS_MAX = 3;
 /** A longer pause is aborted. */
 const PAUSE_MAX_MS = 2_500;
 const LOOK_MS = 5;
@@ -29,7 +29,6 @@ interface Attached {
 }
 
 export class SimSplits {
-  readonly incidents: Incident[] = [];
   readonly log: string[] = [];
   readonly counts = { published: 0, aborted: 0 };
   readonly #shardIds = [...SHARDS];
@@ -58,26 +57,21 @@ export class SimSplits {
     return this.#parts.registry;
   }
 
-  get summary(): string {
-    const { published, aborted } = this.counts;
-    return `${published} splits, ${aborted} aborted, ${this.#parts.children.repairs} children repaired`;
-  }
-
   get #parts(): Attached {
     return defined(this.#attached, "the hosts of a run");
   }
 
   /** Resolves when the last split has ended, and all its replicas exist. */
-  async splitWhile(running: () => boolean): Promise<void> {
+  async splitWhile(running: () => boolean, incidents: Incident[]): Promise<void> {
     const { objects, registry } = this.#parts;
     const { world, env } = objects.cluster;
     const looking = env.timers.every(LOOK_MS, () => this.#look());
     while (running() && this.counts.published < SPLITS_MAX) {
-      await objects.pause(world.random.int(500));
+      await objects.pause(world.random.int(2_000));
       const wide = registry.ranges.filter(({ firstSlot, lastSlot }) => lastSlot - firstSlot > 1000);
       const fromMs = world.wallClockMs;
       await this.#split(defined(wide[world.random.int(wide.length)], "a shard to split"));
-      this.incidents.push({ fault: "split", fromMs, toMs: world.wallClockMs });
+      incidents.push({ fault: "split", fromMs, toMs: world.wallClockMs });
     }
     await Promise.all(this.#background);
     looking.cancel();

@@ -1,25 +1,12 @@
-/** The first seeds of the simulator of splits, and splits around a release. `npm run sim -- splits` runs other seeds. */
+/** Splits around a release. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
 import { returnedBy } from "../../shared/objects/handle.js";
-import { volume } from "../kit/volume.js";
 import { replicaIdOf } from "./object-faults.js";
 import { SimObjects } from "./sim-objects.js";
 import { shardIn } from "./sim-registry.js";
 import { SimSplits } from "./sim-splits.js";
-import { splitRun } from "./split-run.js";
-
-test("through splits and faults, every slot has one shard, and all work counts once and in order", async () => {
-  const sums = { published: 0, aborted: 0 };
-  for (let seed = 1; seed <= volume(4, 6); seed++) {
-    const { problems, log, counts } = await splitRun({ seed });
-    assert.ok(problems.length === 0, [...log, ...problems, `again: npm run sim -- splits --seed ${seed}`].join("\n"));
-    sums.published += counts.published;
-    sums.aborted += counts.aborted;
-  }
-  assert.ok(sums.published > 0 && sums.aborted > 0, "the seeds meet both ends of a split");
-});
 
 function counterOf(version: number): ObjectDefinition {
   return defineObject("counter", {

@@ -1,5 +1,5 @@
 /**
- * An application that writes down all that happens to its objects, so that tally-clients.ts can tell whether anything was
+ * A type that writes down all that happens to its objects, so that tally-clients.ts can tell whether anything was
  * lost, repeated or overtaken. It has rows, an index, garbage, messages, timers, alarms and work that fails.
  */
 import { type CommandContext, collection, defineObject } from "../../nodehost/objects.js";
@@ -65,7 +65,6 @@ export const Tally = defineObject("tally", {
     all: ({ state, collections }) => ({
       state,
       log: collections.log.list({ limit: 1000 }).map(({ value }) => value),
-      rows: collections.log.size + collections.scrap.size,
     }),
   },
 });

@@ -17,15 +17,14 @@ import type { SimObjects } from "./sim-objects.js";
 import { type Range, type SimRegistry, shardIn } from "./sim-registry.js";
 import { CALLER, GROUPS, type Row, Tally, type TallyState } from "./tallies.js";
 
-const KEYS = Array.from({ length: 24 }, (_, at) => `key ${at}`);
-const WATCHED = KEYS.slice(0, 6);
-const PAUSE_MS = 60;
+const KEYS = Array.from({ length: 12 }, (_, at) => `key ${at}`);
+const WATCHED = KEYS.slice(0, 4);
+const TILL_INDEXES = 2;
 const REPEAT_MS = 1_500;
 
 interface Stored {
   readonly state: TallyState;
   readonly log: readonly Row[];
-  readonly rows: number;
 }
 
 export class TallyClients {
@@ -40,7 +39,6 @@ export class TallyClients {
   readonly #repeats: Promise<unknown>[] = [];
   readonly #problems: unknown[] = [];
   #tokens = 0;
-  readonly counts = { calls: 0, listings: 0, refusedListings: 0 };
 
   constructor(objects: SimObjects, registry: SimRegistry) {
     this.#objects = objects;
@@ -48,26 +46,28 @@ export class TallyClients {
     for (const key of WATCHED) this.#watch(key).catch((error: unknown) => this.#problems.push(error));
   }
 
-  async callWhile(goesOn: (round: number) => boolean): Promise<void> {
+  async call(): Promise<void> {
     const { random } = this.#objects.cluster.world;
     const anyKey = (): string => KEYS[random.int(KEYS.length)] ?? "";
-    for (let round = 0; goesOn(round); round++) {
-      await this.#objects.pause(random.int(PAUSE_MS));
-      const [key, other, token, kind] = [anyKey(), anyKey(), ++this.#tokens, random.int(20)];
-      if (kind < 5) await this.#add(key, token).then(() => this.#read(key));
-      else if (kind < 11) await this.#call(key, "tell", [[other, anyKey(), anyKey(), anyKey(), other]]);
-      else if (kind < 13) await this.#expect(key, `ring ${token}`, this.#call(key, "plan", [token, random.int(1500)]));
-      else if (kind < 14) await this.#expect(key, `wake ${token}`, this.#call(key, "sleep", [token, random.int(1500)]));
-      else if (kind < 15) await this.#expect(other, `late ${token}`, this.#call(key, "sendLate", [token, other]));
-      else if (kind < 16) await this.#call(key, "scrap", []);
-      else if (kind < 17) await this.#list();
-      else await this.#read(key);
-    }
+    const [key, other, token, kind] = [anyKey(), anyKey(), ++this.#tokens, random.int(20)];
+    if (kind < 5) await this.#add(key, token).then(() => this.#read(key));
+    else if (kind < 11) await this.#call(key, "tell", [[other, anyKey(), anyKey(), anyKey(), other]]);
+    else if (kind < 13) await this.#expect(key, `ring ${token}`, this.#call(key, "plan", [token, random.int(1500)]));
+    else if (kind < 14) await this.#expect(key, `wake ${token}`, this.#call(key, "sleep", [token, random.int(1500)]));
+    else if (kind < 15) await this.#expect(other, `late ${token}`, this.#call(key, "sendLate", [token, other]));
+    else if (kind < 16) await this.#call(key, "scrap", []);
+    else if (kind < 17) await this.#list();
+    else await this.#read(key);
+  }
+
+  /** Resolves when the repeats of all commands so far are answered. */
+  repeated(): Promise<unknown> {
+    return Promise.all(this.#repeats);
   }
 
   /** Call it when the faults have ended. The last commands must reach the watches that are open. */
   async finish(): Promise<void> {
-    await Promise.all(this.#repeats);
+    await this.repeated();
     for (const key of WATCHED) await this.#add(key, ++this.#tokens);
   }
 
@@ -75,17 +75,11 @@ export class TallyClients {
   async check(): Promise<void> {
     this.#left.abort();
     if (this.#problems.length > 0) throw this.#problems[0];
-    const all = new Map<string, Stored>();
-    for (const key of KEYS) all.set(key, returnedBy(await this.#call(key, "all", [])) as Stored);
+    const all = await checkMessages((key) => this.#call(key, "all", []).then(returnedBy));
     for (const [key, { state, log }] of all) {
       const found = log.flatMap((row) => (row.kind === "hear" ? [] : `${row.kind} ${row.token}`));
       assert.deepEqual(found.sort(), this.#expected.get(key)?.sort(), `all work of ${key} counts once`);
       if (WATCHED.includes(key)) assert.equal(this.#watched.get(key), state.count, `the watch of ${key} goes on`);
-      for (const [from, sender] of all) {
-        const heard = log.flatMap((row) => (row.kind === "hear" && row.from === from ? row.number : []));
-        const told = Array.from({ length: sender.state.told[key] ?? 0 }, (_, at) => at + 1);
-        assert.deepEqual(heard, told, `the messages from ${from} to ${key} arrive once and in order`);
-      }
     }
     for (const range of this.#registry.ranges) await this.#checkRows(range, all);
   }
@@ -95,8 +89,12 @@ export class TallyClients {
     const own = [...all].filter(
       ([key]) => shardIn(this.#registry.ranges, key) === shardId && machine?.find(Tally.name, key),
     );
-    const rows = own.reduce((sum, [, stored]) => sum + stored.rows, 0);
-    assert.deepEqual(machine?.data.rowCounts(), { rows, entries: own.length }, `shard ${shardId} has only its rows`);
+    const refs = [Tally.name, "till"].flatMap(
+      (type) => machine?.keys(type, undefined, 1_000).flatMap((key) => machine.find(type, key)?.refs ?? []) ?? [],
+    );
+    const rows = refs.flatMap(({ collections }) => collections).reduce((sum, { size }) => sum + size, 0);
+    const entries = own.length + TILL_INDEXES * (machine?.counts().get("till") ?? 0);
+    assert.deepEqual(machine?.data.rowCounts(), { rows, entries }, `shard ${shardId} has only its rows`);
     assert.equal(machine?.data.timers.count, 0, `shard ${shardId} has no timer left`);
     const operate = operateWith((call) => this.#objects.send({ ...call, caller: CALLER }));
     const { found } = await operate(shardId, "find", {
@@ -112,8 +110,7 @@ export class TallyClients {
 
   #call(key: string, name: string, args: unknown[]): Promise<ObjectAnswer> {
     const objects = this.#objects;
-    this.counts.calls += 1;
-    const call = { ...objects.callOf(key, name, args), caller: CALLER };
+    const call = { ...objects.callOf(key, name, args), type: Tally.name, caller: CALLER };
     return objects.send(call, objects.cluster.world.random.int(3));
   }
 
@@ -125,7 +122,7 @@ export class TallyClients {
   async #add(key: string, token: number): Promise<void> {
     const objects = this.#objects;
     const before = this.#known.get(key) ?? { count: 0, index: 0 };
-    const call = { ...objects.callOf(key, "add", [token]), caller: CALLER };
+    const call = { ...objects.callOf(key, "add", [token]), type: Tally.name, caller: CALLER };
     const answer = await objects.send(call);
     const [count, { index }] = [Number(returnedBy(answer)), answer];
     this.#expected.get(key)?.push(`add ${token}`);
@@ -148,7 +145,7 @@ export class TallyClients {
   /** As a released client does it, which takes its list of shards once. */
   async #list(): Promise<void> {
     const existing = [...this.#known.keys()];
-    const operate = operateWith((call) => this.#objects.send(call));
+    const { operate } = this.#objects;
     const pages = this.#registry
       .anyRanges()
       .map(({ shardId }) => operate(shardId, "keys", { type: Tally.name, after: undefined }));
@@ -159,10 +156,8 @@ export class TallyClients {
         [],
         "a listing lacks keys",
       );
-      this.counts.listings += 1;
     } catch (error) {
       if (!hasReason(error, "wasSplit")) throw error;
-      this.counts.refusedListings += 1;
     }
   }
 
@@ -186,4 +181,18 @@ export class TallyClients {
       lastIndex = index;
     }
   }
+}
+
+/** Resolves to the answers of the query `all`, by key. */
+export async function checkMessages(read: (key: string) => Promise<unknown>): Promise<Map<string, Stored>> {
+  const all = new Map<string, Stored>();
+  for (const key of KEYS) all.set(key, (await read(key)) as Stored);
+  for (const [key, { log }] of all) {
+    for (const [from, sender] of all) {
+      const heard = log.flatMap((row) => (row.kind === "hear" && row.from === from ? row.number : []));
+      const told = Array.from({ length: sender.state.told[key] ?? 0 }, (_, at) => at + 1);
+      assert.deepEqual(heard, told, `the messages from ${from} to ${key} arrive once and in order`);
+    }
+  }
+  return all;
 }

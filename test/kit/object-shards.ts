@@ -10,7 +10,7 @@ import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
 import { addsNothing } from "../../nodehost/objects/run/deletions.js";
 import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
-import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { ObjectMachine, type ShardMachine } from "../../nodehost/objects/state/machine.js";
 import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -28,6 +28,13 @@ interface Shard {
   readonly machine: ObjectMachine;
   readonly replica: ObjectReplica;
   readonly application: Application;
+}
+
+export async function snapshotOf(machine: ShardMachine): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+  await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
+  return chunks;
 }
 
 export class ObjectShards {
@@ -116,12 +123,8 @@ export class ObjectShards {
     return decodeValue(value) as Operations[Name][1];
   }
 
-  async snapshot(shardId = 1): Promise<Uint8Array[]> {
-    const machine = this.machine(shardId);
-    const chunks: Uint8Array[] = [];
-    const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
-    await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
-    return chunks;
+  snapshot(shardId = 1): Promise<Uint8Array[]> {
+    return snapshotOf(this.machine(shardId));
   }
 
   /** Starts the shard again with the present `definitions`, from its state or from an older snapshot. */

@@ -1,4 +1,4 @@
-/** Planted bugs of releases and rollbacks. The first seeds of their simulator catch them. */
+/** Planted bugs of releases and rollbacks. */
 import type { Mutant } from "./mutant.js";
 
 const BUGS: readonly Mutant[] = [
@@ -37,10 +37,40 @@ const BUGS: readonly Mutant[] = [
     replace: "index.version > 0 && version > 0",
     invariant: "an index has the values of two versions",
   },
+  {
+    id: "refused-object-expires",
+    file: "nodehost/objects/run/gate.ts",
+    find: '!stops("tooNew", work)) return undefined;\n  const what',
+    replace: 'work === "expiry") return undefined;\n  const what',
+    invariant: "an expiry deletes work that waits for its version",
+  },
+  {
+    id: "effect-call-has-no-version",
+    file: "nodehost/objects/effects/inside-calls.ts",
+    find: 'shardSupports(level, "callVersions")',
+    replace: "level < 0",
+    invariant: "the call of an effect is booked in the wrong unit",
+  },
+  {
+    id: "import-drops-effects",
+    file: "nodehost/objects/admin/shard-operations.ts",
+    find: '!shardSupports(replica.machine.level, "replacedEffects")',
+    replace: "replica.machine.level > 0",
+    invariant: "a payment has no `done`, and is not listed",
+    faults: "import",
+  },
+  {
+    id: "answers-stay-for-ever",
+    file: "nodehost/objects/state/answers.ts",
+    find: "if (due) this.#sweep();",
+    replace: "if (due && timeMs < 0) this.#sweep();",
+    invariant: "a shard keeps bytes beyond their time of retention",
+    faults: "transfer",
+  },
 ];
 
 export const RELEASES: readonly Mutant[] = BUGS.map((bug) => ({
+  faults: "release,rollback,transfer",
   ...bug,
-  tests: ["test/hosts/releases.test.ts"],
-  unseen: "only the simulator of releases has several versions of an application",
+  objects: true,
 }));

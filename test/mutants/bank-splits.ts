@@ -113,4 +113,8 @@ const BUGS: readonly Mutant[] = [
   },
 ];
 
-export const SPLITS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, splits: true }));
+export const SPLITS: readonly Mutant[] = BUGS.map((bug) => ({
+  faults: "split,transfer,crash,isolate",
+  ...bug,
+  objects: true,
+}));

@@ -1,7 +1,7 @@
 /**
  * The layers of tests that hunt a planted bug, one after the other until one catches it: seeds of the core simulator,
  * seeds of whole hosts, then the tests that the bug names. Bugs marked `system` are hunted only by seeds of the whole
- * system, and for those marked `objects` or `splits` that simulator takes the place of the other two.
+ * system, and for those marked `objects` that simulator takes the place of the other two.
  */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -20,8 +20,6 @@ const SIMULATION = "test/sim/worker.js";
 const HOSTS = "test/hosts/main.js";
 const OBJECTS = "test/hosts/objects-main.js";
 const OBJECT_SEEDS = 30;
-const SPLITS = "test/hosts/splits-main.js";
-const SPLIT_SEEDS = 20;
 const SYSTEM = "test/system-sim/main.js";
 const SYSTEM_SEEDS = 40;
 /**
@@ -29,7 +27,7 @@ const SYSTEM_SEEDS = 40;
  */
 const CORE = /^nodehost\/raft\//;
 
-export type LayerName = "simulation" | "hosts" | "objects" | "splits" | "system" | "tests";
+export type LayerName = "simulation" | "hosts" | "objects" | "system" | "tests";
 
 export interface Catch {
   readonly layer: LayerName;
@@ -70,7 +68,6 @@ export class Layers {
     if (mutant.system === true) return ["system"];
     const names: LayerName[] = [];
     if (mutant.objects === true) names.push("objects");
-    else if (mutant.splits === true) names.push("splits");
     else {
       if (this.#reach.simulation.has(file)) names.push("simulation");
       if (this.#reach.hosts.has(file) && !CORE.test(file)) names.push("hosts");
@@ -82,11 +79,11 @@ export class Layers {
   /** `folder` contains the changed tree. */
   async hunt(mutant: Mutant, folder: string): Promise<Catch | undefined> {
     const hostFlags = ["--seeds", `${HOST_SEEDS}`, "--steps", `${HOST_VIRTUAL_MS}`, "--sessions", "2"];
+    const faultFlags = mutant.faults === undefined ? [] : ["--faults", mutant.faults];
     const hunters = {
       simulation: () => this.#simulate(folder),
       hosts: () => this.#runHosts("hosts", [join(folder, HOSTS), ...hostFlags]),
-      objects: () => this.#runHosts("objects", [join(folder, OBJECTS), "--seeds", `${OBJECT_SEEDS}`]),
-      splits: () => this.#runHosts("splits", [join(folder, SPLITS), "--seeds", `${SPLIT_SEEDS}`]),
+      objects: () => this.#runHosts("objects", [join(folder, OBJECTS), "--seeds", `${OBJECT_SEEDS}`, ...faultFlags]),
       system: () => this.#runSystem(folder),
       tests: () => this.#runTests(mutant.tests ?? [], folder),
     };
@@ -120,7 +117,7 @@ export class Layers {
     return { layer: "simulation", by: failed.invariant, seeds };
   }
 
-  async #runHosts(layer: "hosts" | "objects" | "splits", args: readonly string[]): Promise<Catch | undefined> {
+  async #runHosts(layer: "hosts" | "objects", args: readonly string[]): Promise<Catch | undefined> {
     const { code, lines, errors } = await this.#run([...args, "--stop", "--json"]);
     if (code === 0) return undefined;
     checkPlanted(errors);

@@ -19,8 +19,8 @@ export interface Mutant {
   readonly system?: boolean;
   /** The simulator of objects hunts the bug, instead of those of the core and of hosts. */
   readonly objects?: boolean;
-  /** The simulator of splits hunts the bug, instead of those of the core and of hosts. */
-  readonly splits?: boolean;
+  /** The faults that all its seeds then have, separated by commas. Default: each seed draws its own. */
+  readonly faults?: string;
   /** Why no simulation can detect the bug although one runs the file. Only `tests` hunt it then. */
   readonly unseen?: string;
 }

@@ -94,7 +94,7 @@ async function huntAll(chosen: readonly Mutant[], flags: Flags): Promise<readonl
 async function hunt(mutant: Mutant, layers: Layers, trees: Trees): Promise<Hunt> {
   const started = performance.now();
   const [first] = layers.of(mutant);
-  const reachable = first === "simulation" || first === "hosts" || first === "objects" || first === "splits";
+  const reachable = first === "simulation" || first === "hosts" || first === "objects";
   const seconds = (): number => (performance.now() - started) / 1000;
   try {
     const folder = await buildMutant(mutant, trees);

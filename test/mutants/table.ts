@@ -30,7 +30,7 @@ export function summaryOf(hunts: readonly Hunt[]): Summary {
   const of = (layer: string): number => hunts.filter(({ caught }) => caught?.layer === layer).length;
   const missed = hunts.filter(({ caught }) => caught === undefined).map(({ mutant }) => mutant.id);
   const reachable = hunts.filter((hunt) => hunt.reachable).length;
-  const byHosts = of("hosts") + of("objects") + of("splits");
+  const byHosts = of("hosts") + of("objects");
   const simulated = of("simulation") + byHosts;
   const share = reachable === 0 ? 1 : simulated / reachable;
   const text = [

@@ -1,13 +1,11 @@
 /**
- * `npm run sim -- [core|hosts|objects|releases|splits|system|system-splits] …`: the command line of all simulators. The first word chooses one; without it,
+ * `npm run sim -- [core|hosts|objects|system|system-splits] …`: the command line of all simulators. The first word chooses one; without it,
  * `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   core: () => import("./main.js"),
   hosts: () => import("../hosts/main.js"),
   objects: () => import("../hosts/objects-main.js"),
-  releases: () => import("../hosts/releases-main.js"),
-  splits: () => import("../hosts/splits-main.js"),
   system: () => import("../system-sim/main.js"),
   "system-splits": () => import("../system-sim/splits-main.js"),
 };

@@ -5,13 +5,14 @@
  * Invariants: nothing is created before every export that the copy needs was read completely. The masters keep all
  * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
  */
-import { REPEATED_IDS } from "../../../shared/objects/message.js";
+
 import { createHash } from "node:crypto";
 import { type MasterView, retirementOf, type ShardSpec } from "../../../master/db/index.js";
 import { copiedPayload, indexOfPayload } from "../../../nodehost/backups.js";
 import type { CopyOrder, CopyShard } from "../../../shared/client/masters/master-backups.js";
 import { firstSlotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
+import { REPEATED_IDS } from "../../../shared/objects/message.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appWith, storageOf } from "../../../shared/types/storage.js";

@@ -85,7 +85,7 @@ test("objects are called, shown and listed, and their errors are told", async (t
   await assert.rejects(run("o-1", "add", "5"), codeIs("DL_ERR_INVALID_ARGUMENT", /write them as '\[5\]'/));
   await assert.rejects(run("o-1", "add", "[5"), codeIs("DL_ERR_INVALID_ARGUMENT", /not valid JSON/));
   for (const name of ["ad", "then", "watch"]) await assert.rejects(run("o-1", name), codeIs("DL_ERR_INVALID_ARGUMENT"));
-  await listObjects(call, "main", "order", "o-1");
+  await listObjects(call, "main", "order", { prefix: "o-1" });
   assert.deepEqual(said.splice(0).sort(), ["o-1", "o-1 ü", "o-17"]);
   assert.match(
     await told(getObject(call, order("o-1"))),

@@ -15,13 +15,13 @@ import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { indexValueOf, stateOf } from "../run/application.js";
 import { isUnwantedResult, stateTooLarge } from "../run/command-batch.js";
 import { declarationOf } from "../run/declarations.js";
-import { LEFT_OUT } from "../state/data-changes.js";
-import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { detailsOf, reasonOf } from "../run/failures.js";
 import { newerReason, tooNew } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
+import { LEFT_OUT } from "../state/data-changes.js";
 import { Mistake } from "../state/draft-part.js";
+import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { bytesOfRow, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { type Ask, effectOf, isOfEffect, TaskKind } from "../state/task.js";
 import { type EffectTask, methodOf, type Task } from "../state/task-store.js";
@@ -82,7 +82,10 @@ export class DataChecks {
     if (definition === undefined) return;
     const declared = declarationOf(definition, FEATURE_LEVEL);
     const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
-    this.keptIndexes.set(type, indexes.filter((index) => index.next === undefined && isKept(index)));
+    this.keptIndexes.set(
+      type,
+      indexes.filter((index) => index.next === undefined && isKept(index)),
+    );
   }
 
   object(stored: Stored): void {

@@ -12,7 +12,17 @@ export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "rep
  * `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. The last
  * four are mistakes on which no host would fail: see data-checks.ts.
  */
-export type Cause = "missing" | "newer" | "migrate" | "index" | "arguments" | "hangs" | "unstable" | "repeated" | "stale" | "unconverted";
+export type Cause =
+  | "missing"
+  | "newer"
+  | "migrate"
+  | "index"
+  | "arguments"
+  | "hangs"
+  | "unstable"
+  | "repeated"
+  | "stale"
+  | "unconverted";
 
 /** One stored thing. */
 export interface Place {

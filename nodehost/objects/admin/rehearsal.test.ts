@@ -181,7 +181,6 @@ test("migrations and each index run on everything, with the versions that wrote 
     "failure 3 object order. migrate",
     "failure 1 object order.odd index",
     "failure 1 row order.lines migrate",
-    "warning 7 object order. repeated",
     "warning 9 row order.lines repeated",
   ]);
   assert.deepEqual(

@@ -153,7 +153,10 @@ export class Reads {
     const answerOf = name === undefined ? undefined : query;
     for (let request = first; ; ) {
       const answer = await this.read("find", options, (machine) => {
-        const page = foundPage(machine, definition, request, { answerOf, isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type) });
+        const page = foundPage(machine, definition, request, {
+          answerOf,
+          isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type),
+        });
         return "next" in page ? page : { value: encodeValue(page, "find"), index: machine.index };
       });
       if (!("next" in answer)) return answer;

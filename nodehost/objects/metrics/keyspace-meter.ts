@@ -149,36 +149,38 @@ export class KeyspaceMeter {
     const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
     const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
     const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
-    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, newer, budgets }]) => {
-      const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
-      const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
-      return {
-        keyspace,
-        shards,
-        objects: objects.filter(isOwn).map(({ type, count }) => ({ type, count })),
-        alarms,
-        messages,
-        timers,
-        effects,
-        failing: failing.filter(isOwn).map(({ type, method, count, stopped }) => ({ type, method, count, stopped })),
-        ...(givenUp.some(isOwn) && {
-          givenUp: givenUp.filter(isOwn).map(({ type, method, count }) => ({ type, method, count })),
-        }),
-        waitingMs: waitingMs.value,
-        waitingShardId: waitingMs.shardId,
-        ...(aheadMs.value > NOTABLE_AHEAD_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
-        ...(newer > 0 && { newer }),
-        budget,
-        budgetPercent: Math.floor(100 * fullest.value),
-        budgetShardId: fullest.shardId,
-        windowMs,
-        runs: runs
-          .filter(isOwn)
-          .map(({ type, method, outcomes, durations }) => ({ type, method, outcomes, durations })),
-        showsKeys: this.#options.showsKeys,
-        hotKeys: hotKeys.filter(isOwn).map(({ type, key, runs: count }) => ({ type, key, runs: count })),
-      };
-    });
+    return named.map(
+      ([keyspace, { shards, alarms, messages, timers, effects, waitingMs, aheadMs, newer, budgets }]) => {
+        const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
+        const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
+        return {
+          keyspace,
+          shards,
+          objects: objects.filter(isOwn).map(({ type, count }) => ({ type, count })),
+          alarms,
+          messages,
+          timers,
+          effects,
+          failing: failing.filter(isOwn).map(({ type, method, count, stopped }) => ({ type, method, count, stopped })),
+          ...(givenUp.some(isOwn) && {
+            givenUp: givenUp.filter(isOwn).map(({ type, method, count }) => ({ type, method, count })),
+          }),
+          waitingMs: waitingMs.value,
+          waitingShardId: waitingMs.shardId,
+          ...(aheadMs.value > NOTABLE_AHEAD_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
+          ...(newer > 0 && { newer }),
+          budget,
+          budgetPercent: Math.floor(100 * fullest.value),
+          budgetShardId: fullest.shardId,
+          windowMs,
+          runs: runs
+            .filter(isOwn)
+            .map(({ type, method, outcomes, durations }) => ({ type, method, outcomes, durations })),
+          showsKeys: this.#options.showsKeys,
+          hotKeys: hotKeys.filter(isOwn).map(({ type, key, runs: count }) => ({ type, key, runs: count })),
+        };
+      },
+    );
   }
 
   /** The slice for the runs since the previous measurement. */

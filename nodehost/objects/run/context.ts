@@ -65,7 +65,10 @@ function commandContext(running: Running, collections: object): { state: unknown
     key: invocation.key,
     now: subject.now,
     caller: invocation.caller,
-    from: invocation.kind === undefined ? (invocation.from ?? definition.version) : fromOf(invocation, subject.stored, definition.version),
+    from:
+      invocation.kind === undefined
+        ? (invocation.from ?? definition.version)
+        : fromOf(invocation, subject.stored, definition.version),
     remove: () => remove(running),
     wakeAt: (timeMs: unknown) => wakeAt(running, timeMs),
     send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),

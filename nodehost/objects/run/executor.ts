@@ -56,10 +56,11 @@ const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
 /** A call of a command or query, from a client or from an effect. */
-export type MethodCall = ObjectCall & InsideMessage & {
-  /** Asked just before a command runs. Its error ends the call at once, although the state may not be committed. */
-  readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
-};
+export type MethodCall = ObjectCall &
+  InsideMessage & {
+    /** Asked just before a command runs. Its error ends the call at once, although the state may not be committed. */
+    readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
+  };
 
 /** The answer to an effect that calls its own object after that was removed. */
 export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {

@@ -1,9 +1,9 @@
 /** Work that one version has stored meets the code of another: `from`, and waiting after a rollback. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defineObject } from "../../../shared/objects/define.js";
 import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
+import { defineObject } from "../../../shared/objects/define.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
@@ -219,7 +219,10 @@ function plans() {
 
 test("the expiry of a refused object waits for the version, and then for the work that has waited", async () => {
   const { shards, deploy } = plans();
-  const [renewed, ended] = [["alarm", "effect", "result", "timer"], ["late timer", "removed"]];
+  const [renewed, ended] = [
+    ["alarm", "effect", "result", "timer"],
+    ["late timer", "removed"],
+  ];
   await shards.call("result", "begin", ["effect"]);
   await shards.call("unchanged", "begin", ["late timer"]);
   await deploy(2);
@@ -229,7 +232,10 @@ test("the expiry of a refused object waits for the version, and then for the wor
   const all = [...renewed, ...ended].sort();
   assert.deepEqual(shards.machine().keys("plan", undefined, 9), all);
   await shards.call("younger", "touch");
-  assert.deepEqual(await shards.operate(1, "refused", { type: "plan", after: undefined }), { page: all, next: "younger" });
+  assert.deepEqual(await shards.operate(1, "refused", { type: "plan", after: undefined }), {
+    page: all,
+    next: "younger",
+  });
   await assert.rejects(shards.call("timer", "exists"), { code: "DL_ERR_VERSION", reason: "tooNew" });
   await assert.rejects(shards.call("timer", "touch"), { code: "DL_ERR_INVALID_OPERATION" });
   await shards.operate(1, "amend", { action: "remove", type: "plan", key: "removed", dryRun: false });
@@ -274,7 +280,12 @@ test("the call of an effect names its version from level 5 on, and older code re
         note: ({ from }, _what: string) => void seen.push(`${from} in ${version}`),
       },
       effects: {
-        pay: { run: ({ object }, to: string) => object(Other, to).note("").catch(({ code }) => void seen.push(code)) },
+        pay: {
+          run: ({ object }, to: string) =>
+            object(Other, to)
+              .note("")
+              .catch(({ code }) => void seen.push(code)),
+        },
       },
     });
   for (const level of [4, 5]) {
@@ -282,7 +293,10 @@ test("the call of an effect names its version from level 5 on, and older code re
     shards.level = level;
     shards.machine(1);
     shards.definitions = [versionOf(2)];
-    for (const [from, to] of [["1", "2"], ["2", "1"]] as const) {
+    for (const [from, to] of [
+      ["1", "2"],
+      ["2", "1"],
+    ] as const) {
       await shards.call(from, "pay", [to]);
       await shards.world.run(1_000);
     }

@@ -30,6 +30,8 @@ export interface Books {
   bug: Bug | "";
 }
 
+/** The run changes this line for each release. A version stores money in units of 1 / VERSION. */
+const VERSION = 2;
 const RECENT_CALLS = 32;
 const VIOLATIONS_MAX = 5;
 
@@ -45,6 +47,8 @@ function misbehave(bug: Bug | ""): void {
 }
 
 export const Account = defineObject("account", {
+  version: VERSION,
+  ...(VERSION > 1 && { migrate: (old: Books, from: number) => ({ ...old, balance: (old.balance / from) * VERSION }) }),
   initial: (): Books => {
     return { balance: 0, calls: 0, recentCalls: [], sent: {}, got: {}, alarmIsSet: false, violations: [], bug: "" };
   },
@@ -55,19 +59,29 @@ export const Account = defineObject("account", {
       for (let part = 0; part < parts; part++) {
         const number = (state.sent[to] ?? 0) + 1;
         state.sent[to] = number;
-        state.balance -= amount;
-        send(Account, to, "deposit", { from: key, number, amount, bug: "" }, "x".repeat(paddingBytes));
+        state.balance -= amount * VERSION;
+        send(
+          Account,
+          to,
+          "deposit",
+          { from: key, number, amount: amount * VERSION, bug: "" },
+          "x".repeat(paddingBytes),
+        );
       }
       state.calls += 1;
       return state.calls;
     },
-    deposit({ state }, message: { from: string; number: number; amount: number; bug: Bug | "" }, _padding: string) {
+    deposit(
+      { state, from: version },
+      message: { from: string; number: number; amount: number; bug: Bug | "" },
+      _padding: string,
+    ) {
       const { from, number, amount, bug } = message;
       misbehave(bug);
       const expected = (state.got[from] ?? 0) + 1;
       if (number !== expected) note(state, `message ${number} of ${from} came in the place of ${expected}`);
       state.got[from] = expected;
-      state.balance += amount;
+      state.balance += (amount / version) * VERSION;
     },
     remind({ state, now, wakeAt }, bug: Bug | "") {
       state.alarmIsSet = true;
@@ -84,5 +98,5 @@ export const Account = defineObject("account", {
     if (!state.alarmIsSet) note(state, "an alarm ran twice");
     state.alarmIsSet = false;
   },
-  queries: { books: ({ state }) => state },
+  queries: { books: ({ state }): Books => ({ ...state, balance: state.balance / VERSION }) },
 });

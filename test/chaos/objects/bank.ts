@@ -49,6 +49,8 @@ export class Bank {
   slowestMs = 0;
   /** While set, transfers follow each other quickly, so that many messages are on their way. */
   rush = false;
+  /** While set, the hosts may have older code than the accounts. */
+  isRolledBack = false;
   readonly #client: ObjectClient;
   readonly #tellers = new Map(KEYS.map((key) => [key, new Teller()]));
   #running: Promise<unknown> = Promise.resolve();
@@ -148,8 +150,10 @@ export class Bank {
       teller.open -= 1;
       if (isLarge) teller.large -= 1;
     } catch (error) {
-      // Only an outage may fail a healthy call.
-      if (!isOpError(error) || !(error.retryable || error.outcome === "unknown")) throw error;
+      // Only an outage or a rollback may fail a healthy call.
+      if (!isOpError(error)) throw error;
+      const isRefused = this.isRolledBack && error.code === "DL_ERR_INVALID_OPERATION";
+      if (!(error.retryable || error.outcome === "unknown" || isRefused)) throw error;
       if (error.outcome === "rejected") teller.open -= 1;
       this.errors.set(error.code, (this.errors.get(error.code) ?? 0) + 1);
     }

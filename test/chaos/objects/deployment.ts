@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -51,13 +51,47 @@ export class ChaosDeployment {
   #admin: MasterClient | undefined;
   #isClosed = false;
 
-  constructor(dir: string) {
+  constructor(dir: string, version: number) {
     this.#dir = dir;
     mkdirSync(dir);
     this.setClocks(0);
+    this.#install(version);
+  }
+
+  #install(version: number): void {
     // A host takes errors of code inside the package for its own, so the application runs from a copy.
     const objects = new URL(OBJECTS, import.meta.url).href;
-    writeFileSync(join(dir, "accounts.mjs"), readFileSync(beside("./accounts.js"), "utf8").replace(OBJECTS, objects));
+    const text = readFileSync(beside("./accounts.js"), "utf8").replace(OBJECTS, objects);
+    writeFileSync(join(this.#dir, "accounts.mjs"), text.replace(/VERSION = \d+/, `VERSION = ${version}`));
+  }
+
+  /** Restarts one host after the other with this version of the application. */
+  async deploy(version: number): Promise<void> {
+    this.#install(version);
+    for (const host of this.hosts) {
+      host.downMs = 0;
+      await host.process.stop();
+      await this.ready();
+    }
+  }
+
+  /** A line for each host. The heap includes garbage. */
+  async resources(): Promise<string[]> {
+    const lineOf = async (port: number, at: number): Promise<string> => {
+      const metrics = await (await fetch(`http://127.0.0.1:${port + 2}/metrics`)).text();
+      const read = (name: string): number => Number(new RegExp(`^${name}\\S* (\\S+)`, "m").exec(metrics)?.[1]);
+      const data = join(this.#dir, `host-${at + 1}`);
+      const sizeOf = (file: string): number => statSync(join(data, file), { throwIfNoEntry: false })?.size ?? 0;
+      const disk = readdirSync(data, { recursive: true, encoding: "utf8" }).reduce(
+        (sum, file) => sum + sizeOf(file),
+        0,
+      );
+      const [heapMiB, diskMiB] = [read("nodejs_heap_size_used_bytes"), disk].map((bytes) =>
+        Math.round(bytes / 2 ** 20),
+      );
+      return `host-${at + 1}: heap ${heapMiB} MiB, disk ${diskMiB} MiB, ${read("process_open_fds")} open handles`;
+    };
+    return await patiently("the hosts are measured", () => Promise.all(this.#hostPorts.map(lineOf)));
   }
 
   get admin(): MasterClient {

@@ -44,6 +44,8 @@ const OTHERS = [
   "kill in a backup",
   "split",
   "kill in a split",
+  "release",
+  "rollback",
 ] as const;
 type Place = (typeof PLACES)[number];
 type Fault = { readonly kind: (typeof OTHERS)[number] } | { readonly kind: string; bug: Bug; place: Place };
@@ -57,11 +59,14 @@ export const FAULTS: readonly Fault[] = [
 const DEATHS_PER_BUG_MAX = 6;
 /** About the time that the split of a small shard takes. */
 const SPLIT_MS = 1_000;
+const MEASURE_MS = 600_000;
+/** So that there is a version to go back to. */
+const FIRST_VERSION = 2;
 const DAY_MS = 86_400_000;
 
 /** Rejects with the seed and the last faults if a check fails. */
 export async function runObjects(options: ObjectsOptions): Promise<ObjectsReport> {
-  const deployment = new ChaosDeployment(join(options.dir, "first"));
+  const deployment = new ChaosDeployment(join(options.dir, "first"), FIRST_VERSION);
   options.after(() => deployment.close());
   await deployment.create();
   const run = new Run(
@@ -92,7 +97,9 @@ class Run {
   /** The key of the object that has each bug. */
   readonly #planted = new Map<string, string>();
   readonly #beganMs = performance.now();
-  #backup: { readonly directory: string; readonly bounds: Bounds } | undefined;
+  #backup: { readonly directory: string; readonly bounds: Bounds; readonly version: number } | undefined;
+  #version = FIRST_VERSION;
+  #measureAtMs = this.#beganMs + MEASURE_MS;
   /** Number of ended processes that a fault explains. */
   #explained = 0;
 
@@ -157,6 +164,9 @@ class Run {
     await this.#bank.proveProgress();
     const endsHosts = "bug" in fault && (fault.bug === "hang" || fault.bug === "exhaust");
     this.#assertDeaths(endsHosts ? DEATHS_PER_BUG_MAX : 0);
+    if (performance.now() < this.#measureAtMs) return;
+    this.#measureAtMs += MEASURE_MS;
+    for (const line of await this.#deployment.resources()) this.#say(line);
   }
 
   #assertDeaths(max: number): void {
@@ -171,9 +181,7 @@ class Run {
     const shard = this.#int(SHARDS);
     const key = keyIn(shard, `${bug}-${place}-${count}`);
     const account = (name: string, client = this.#patient) => client.object<typeof Account>("account", name);
-    const before = this.#planted.get(`${bug} in ${place}`);
-    if (before !== undefined)
-      await patiently(`${before} is removed`, () => this.#client.remove({ type: "account", key: before }));
+    await this.#removeBug(`${bug} in ${place}`);
     this.#planted.set(`${bug} in ${place}`, key);
     this.#say(`${bug} in ${place} of ${key}`);
     if (place === "command") {
@@ -196,6 +204,27 @@ class Run {
       const { bug: stored, alarmIsSet, got } = await account(key).books();
       return place === "alarm" ? stored === bug && !alarmIsSet : Object.keys(got).length > 0;
     });
+  }
+
+  async #removeBug(kind: string): Promise<void> {
+    const key = this.#planted.get(kind);
+    if (key !== undefined) await patiently(`${key} is removed`, () => this.#client.remove({ type: "account", key }));
+    this.#planted.delete(kind);
+  }
+
+  /** A rollback leaves the accounts refused, so a release follows it. */
+  async #release(goesBackFirst: boolean): Promise<void> {
+    // Other code tries stopped tasks again, and these would end hosts.
+    for (const kind of this.#planted.keys()) if (/^(hang|exhaust)/.test(kind)) await this.#removeBug(kind);
+    if (goesBackFirst) {
+      this.#say(`roll back to version ${this.#version - 1}`);
+      this.#bank.isRolledBack = true;
+      await this.#deployment.deploy(this.#version - 1);
+      await patiently("accounts are refused", async () => (await this.#client.status()).some(({ newer }) => newer));
+    }
+    this.#say(`release version ${++this.#version}`);
+    await this.#deployment.deploy(this.#version);
+    this.#bank.isRolledBack = false;
   }
 
   async #strike(kind: (typeof OTHERS)[number], count: number): Promise<void> {
@@ -225,6 +254,8 @@ class Run {
       await patiently("a split succeeds", async () => await this.#endOf(await this.#beginSplit()));
     } else if (kind === "kill in a split") {
       await this.#killInSplit(forMs);
+    } else if (kind === "release" || kind === "rollback") {
+      await this.#release(kind === "rollback");
     } else if (kind === "backup") {
       this.#say("backup");
       await patiently("a backup succeeds", () => this.#backUp());
@@ -285,7 +316,7 @@ class Run {
       const bounds = [...this.#bank.bounds()].map(
         ([key, { max }]) => [key, { min: before.get(key)?.min ?? 0, max }] as const,
       );
-      this.#backup = { directory, bounds: new Map(bounds) };
+      this.#backup = { directory, bounds: new Map(bounds), version: this.#version };
       return true;
     } finally {
       this.#bank.rush = false;
@@ -293,10 +324,10 @@ class Run {
   }
 
   async #checkRestored(): Promise<void> {
-    const { directory, bounds } = this.#backup ?? assert.fail("no backup was made");
+    const { directory, bounds, version } = this.#backup ?? assert.fail("no backup was made");
     const { dir, seed, after } = this.#options;
     this.#say("restore the last backup into a new deployment");
-    const restored = new ChaosDeployment(join(dir, "restored"));
+    const restored = new ChaosDeployment(join(dir, "restored"), version);
     after(() => restored.close());
     assert.match((await restored.restore(directory)).join("\n"), /all shards return to the same moment/);
     const client = await restored.connect();

@@ -8,7 +8,7 @@ import { type ClusterRun, type ClusterSpec, shrinkCluster } from "./cluster-shri
 import { drawLog } from "./log-diagram.js";
 
 export interface ClusterSimulator {
-  readonly name: "hosts" | "objects" | "releases" | "splits" | "system" | "system-splits";
+  readonly name: "hosts" | "objects" | "system" | "system-splits";
   readonly about: string;
   readonly faults: readonly string[];
   /** Length of a run with faults. */
@@ -16,6 +16,8 @@ export interface ClusterSimulator {
   /** Number of clients with sessions, if it can be chosen. */
   readonly sessions?: number;
   run(spec: ClusterSpec): Promise<ClusterRun>;
+  /** Printed after the last seed. */
+  totals?(): string;
 }
 
 /** A line of the output with --json; there is one per seed. */
@@ -64,6 +66,7 @@ export async function clusterMain(simulator: ClusterSimulator): Promise<number> 
     if (flags.shrink) say(await shrunk(simulator, spec, result));
     if (flags.stop) break;
   }
+  if (!json && simulator.totals !== undefined) say(simulator.totals());
   if (!json && count > 1) say(`${count - failed} passed, ${failed} failed`);
   return failed === 0 ? 0 : 1;
 }

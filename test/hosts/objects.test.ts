@@ -1,0 +1,25 @@
+/** The first seeds of the simulator of objects. `npm run sim -- objects` runs others. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { volume } from "../kit/volume.js";
+import { SITUATIONS } from "./errand-history.js";
+import { PAIRS } from "./object-faults.js";
+import { objectRun } from "./object-run.js";
+
+const ENOUGH_SEEDS = 30;
+
+test("objects keep their promises in every mix of features and faults", async (t) => {
+  const seeds = volume(3, ENOUGH_SEEDS);
+  const missed = new Set<string>([...SITUATIONS, ...PAIRS]);
+  for (let seed = 1; seed <= seeds; seed++) {
+    await t.test(`seed ${seed}`, async () => {
+      const { problems, log, situations, pairs } = await objectRun({ seed });
+      assert.ok(
+        problems.length === 0,
+        [...log, ...problems, `again: npm run sim -- objects --seed ${seed}`].join("\n"),
+      );
+      for (const met of [...situations, ...pairs]) missed.delete(met);
+    });
+  }
+  if (seeds === ENOUGH_SEEDS) assert.deepEqual([...missed], [], "the seeds meet every situation and pair of features");
+});
