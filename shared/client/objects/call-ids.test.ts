@@ -104,6 +104,16 @@ test("a named command is recognized for five minutes, however far its shard is a
   }
 });
 
+test("a named command whose time runs out while it asks for the shard's time fails as a timeout", async () => {
+  const { state, shard, client } = rig(0);
+  const paused = (id: CallId): Promise<number> => {
+    state.nowMs += 10_000;
+    return shard(id);
+  };
+  await assert.rejects(client().sendNamed(1, "order", 10_000, paused), { code: "DL_ERR_TIMEOUT", outcome: "rejected" });
+  assert.equal(state.runs, 0);
+});
+
 test("a refusal for the deadline tells the time, and other errors do not", () => {
   const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
   const timeOf = (sent: Parameters<typeof errorFromWire>[0]) => timeOfRefusal(errorFromWire(sent), id);

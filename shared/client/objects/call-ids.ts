@@ -8,7 +8,7 @@
  * Invariants: `confirmed` never includes a number that may be sent again. A command gets another id only if no attempt
  * with the first one can have run: the shard may have dropped that answer, and would run the command a second time.
  */
-import { isOpError } from "../../errors.js";
+import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { timeOfRefusal } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
@@ -145,7 +145,12 @@ export class CallIds {
         return await send(id, leftMs);
       } catch (error) {
         leftMs = Math.floor(endMs - this.now());
-        if (!this.learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
+        if (!this.learn(shardId, id, error)) throw error;
+        if (ids < IDS_MAX && leftMs > 0) continue;
+        if (isFresh) throw error;
+        // The refusal of `PASSED_MS` would tell the caller that its call is decades late.
+        const what = `shard ${shardId} did not take the command within ${timeoutMs} ms`;
+        throw new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
       }
     }
   }
