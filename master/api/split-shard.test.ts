@@ -71,7 +71,12 @@ for (const [storage, hosts, members] of [
     );
     assert.match(parent?.reason ?? "", /^retired: split into shards 2 and 3/);
     const scrubbed = await masters.scrub(PATIENT);
-    assert.deepEqual([scrubbed.checked, scrubbed.findings.filter(({ verdict }) => verdict === "differs")], [3, []]);
+    assert.deepEqual([scrubbed.checked, scrubbed.findings.filter(({ verdict }) => verdict === "differs")], [2, []]);
+    const status = await masters.status();
+    assert.ok(
+      status.shards >= 2 && status.shards - status.shardsDegraded - status.shardsUnavailable <= 2,
+      "a retired shard is not counted as healthy",
+    );
     const registry = await ShardRegistry.open(addresses, {}, PATIENT);
     t.after(() => registry.close());
     const retired = await eventually("the registry has it", () => registry.shards.get(1)?.retiredSlots);

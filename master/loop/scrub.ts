@@ -13,7 +13,7 @@ import { HostClient } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { Command, MasterView, ShardRecord } from "../db/index.js";
+import { type Command, type MasterView, retirementOf, type ShardRecord } from "../db/index.js";
 import { judge, type PlanView, type StateAnswer, type Verdict } from "../plan/index.js";
 
 const CALL_MS = 5_000;
@@ -257,11 +257,11 @@ interface Member {
   readonly votes: boolean;
 }
 
-/** Sorted by id. */
-function livingShards({ shards, nextShardId }: MasterView): ShardId[] {
+/** Sorted by id. A retired shard has no objects to compare. */
+function livingShards(db: MasterView): ShardId[] {
   const living: ShardId[] = [];
-  for (let shardId = 1; shardId < nextShardId; shardId++) {
-    if (shards.get(shardId)?.tombstone === false) living.push(shardId);
+  for (let shardId = 1; shardId < db.nextShardId; shardId++) {
+    if (db.shards.get(shardId)?.tombstone === false && retirementOf(db, shardId) === undefined) living.push(shardId);
   }
   return living;
 }

@@ -108,6 +108,15 @@ export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
   return counts;
 }
 
+/** The number of shards that are not deleted. A retired shard counts only while it needs attention. */
+export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
+  const resting = [...db.splits.values()].filter(({ shardId }) => {
+    const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
+    return retirementOf(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy";
+  });
+  return db.shards.size - db.tombstones - resting.length;
+}
+
 const STALLS_NAMED_MAX = 10;
 
 /** Names the first replicas that are stalled, slow or stuck, and says how many more there are. */

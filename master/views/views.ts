@@ -20,7 +20,7 @@ import {
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import { protectionOf } from "./protection.js";
-import { type ShardCounts, stallLines } from "./shard-views.js";
+import { liveShardCount, type ShardCounts, stallLines } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
@@ -58,7 +58,7 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     busConnected: bus.status().connected,
     ...modeOf(leading, [why, waitingText(master)].filter((text) => text !== "").join("; ")),
     hosts: leading === undefined ? {} : hostCounts(leading.view),
-    shards: db.shards.size - db.tombstones,
+    shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
