@@ -28,6 +28,7 @@ export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"fr
   const objects = objectsOf(on);
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
+  if (action.kind === "freeze") await untilNoBacklog(on, shardId);
   // A parent that was recovered after the publication may have lost its freeze, and is frozen again.
   await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
@@ -56,6 +57,13 @@ async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild
     host.campaign(shardId);
     return false;
   });
+}
+
+/** A shard that cannot empty its outbox would pause until the masters abort the split. So it waits while still open. */
+async function untilNoBacklog(on: SplitHost, shardId: ShardId): Promise<void> {
+  const { splitOf, backlogOf } = objectsOf(on);
+  if (await until(on, () => splitOf(shardId)?.phase !== "open" || backlogOf(shardId) === undefined)) return;
+  throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
 }
 
 /** Also ends if the split is over. */

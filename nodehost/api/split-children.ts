@@ -20,6 +20,8 @@ type Chunks = AsyncIterable<Uint8Array>;
 export interface SplitObjects {
   /** Undefined unless a replica of objects runs here. `sealedIndex` is where the children begin. */
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
+  /** Says why the shard could not be sealed soon. Only the replica that runs its commands knows that. */
+  backlogOf(shardId: ShardId): string | undefined;
   /** Throws before the first byte unless the payload comes from a shard that is sealed under this split id. */
   childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
 }

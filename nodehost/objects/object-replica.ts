@@ -162,6 +162,11 @@ export class ObjectReplica {
     return mayRun("command", this.#replica.machine);
   }
 
+  /** See Courier. */
+  backlog(): string | undefined {
+    return this.#parts.courier.backlog();
+  }
+
   /** What has run here since the last call. */
   takeRuns(): TakenRuns {
     return this.#parts.counters.take();

@@ -6,6 +6,7 @@ import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
 import { SPLIT_PHASES } from "../../../shared/types/control.js";
+import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
@@ -55,9 +56,11 @@ function refusal(what: string): OpError {
 export function splitObjects(
   host: Pick<HostCalls, "machineOf">,
   timers: Timers,
+  backlogOf: (shardId: ShardId) => string | undefined,
 ): NonNullable<AttachedObjects["splits"]> {
   const giveWay = (): Promise<void> => new Promise((resolve) => timers.soon(resolve));
   return {
+    backlogOf,
     splitOf(shardId) {
       const machine = host.machineOf(shardId);
       if (!(machine instanceof ShardMachine)) return undefined;

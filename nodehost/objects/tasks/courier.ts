@@ -16,10 +16,10 @@ import { BackgroundJob } from "../run/background-job.js";
 import { closedReason, Sender } from "../run/backpressure.js";
 import { mayRun } from "../run/gate.js";
 import { FULL_LINKS_MAX, heapHint } from "../run/heap-budgets.js";
-import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
+import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
-import type { SentMessage } from "../state/outbox.js";
+import { type SentMessage, sentAtMs } from "../state/outbox.js";
 import { type Envelope, TaskKind } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
@@ -36,6 +36,8 @@ const TASK_FACTOR = 1.5;
 const REPLY_FACTOR = 2;
 /** When the whole outbox is full, each link gets only this part of its budget. */
 const SMALL_SHARE = 1 / 256;
+/** A link whose oldest message has waited this long is expected to need as long for its newest. */
+const BACKLOG_MS = 1_000;
 const NO_RECEIPT: Receipt = { closed: [], last: 0 };
 
 interface Link {
@@ -120,6 +122,20 @@ export class Courier {
     for (const { target, queue, error } of this.#links.values()) {
       if (error !== "" && queue.length > 0) yield { what: `to shard ${target}`, messages: queue.length, reason: error };
     }
+  }
+
+  /**
+   * Says why the outbox would not be empty soon after a freeze; undefined if it would. Messages to the shard itself
+   * do not count, because a frozen shard takes them without waiting for room.
+   */
+  backlog(): string | undefined {
+    for (const { target, queue, error } of this.#links.values()) {
+      const [oldest] = queue;
+      if (target === this.#replica.shardId || oldest === undefined) continue;
+      if (error === "" && shardTime(this.#replica) - sentAtMs(oldest) < BACKLOG_MS) continue;
+      return `its messages wait for shard ${target}${error && `: ${error}`}`;
+    }
+    return undefined;
   }
 
   #route(): number | undefined {
