@@ -116,7 +116,16 @@ export interface ShardLoad {
   readonly sizeBytes: number;
   /** Estimate of what a replica takes of the heap of its host. Absent if it takes none, and before version 0.5. */
   readonly heapBytes?: number;
+  /** Number of objects, rows and tasks. Only shards of objects have this and the next two, from version 0.5 on. */
+  readonly items?: number;
+  /** Estimate of the heap that tasks, messages and stored answers take, with either storage. */
+  readonly workBytes?: number;
+  /** The part of `workBytes` that a split gives to both new shards. */
+  readonly copiedBytes?: number;
 }
+
+/** What the time and the room for a split depend on, besides the size of the shard. */
+export type SplitLoad = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */
 export interface LogEnd {

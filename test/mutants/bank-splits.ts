@@ -22,7 +22,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "child-lacks-answers",
     file: CHILD,
-    find: 'case "answers":\n        return true;',
+    find: 'case "answers":\n        return this.#keepsClient(r);',
     replace: 'case "answers":\n        return false;',
     invariant: "a call that is repeated across a split runs twice",
   },

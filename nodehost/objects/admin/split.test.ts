@@ -1,10 +1,13 @@
 /** Tests the state that the children of a split inherit, and the making of their snapshots. */
 import assert from "node:assert/strict";
+import { statSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { SLOTS, slotOf, slotOfRange } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
 import { decodeIndexValue, encodeNumber, readNumber } from "../../../shared/objects/order.js";
+import { ESTIMATE_BYTES, SPLIT_LOAD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -125,6 +128,57 @@ test("revisions, incarnations, task ids and time go on from those of the parent"
   for (const { key, id } of child.tasks.all.values()) assert.equal(id > lastTaskId, key === "new");
 });
 
+for (const [level, copies] of [
+  [4, 2],
+  [5, 1],
+] as const) {
+  test(`a shard that is sealed at level ${level} gives the answer of an idempotency key to ${copies} of its children`, async () => {
+    const shards = new SplitShards([boxOf(1)]);
+    shards.level = level;
+    await shards.call("first", "ring", ["once"]);
+    const latestMs = shards.now + 300_000;
+    const ring = (key: string, client: string, number: number) =>
+      shards.call(key, "ring", ["once"], { id: { client, number, latestMs, confirmed: 0 } });
+    const ringAll = async (): Promise<void> => {
+      for (const [at, key] of KEYS.entries()) {
+        await ring(key, key, 1);
+        await ring(key, "a client whose clock is ahead", at + 1);
+      }
+    };
+    await ringAll();
+    const split = await shards.seal(1);
+    const parent = shards.machine();
+    const load = parent[SPLIT_LOAD]();
+    parent.update([{ index: parent.index + 1, cmd: levelEntry(5) }]);
+    await shards.restart();
+    await shards.createChildren(split);
+    shards.publish(split);
+    await shards.finish(split);
+    for (const client of KEYS) {
+      const keepers = CHILDREN.filter((id) => shards.machine(id).answers.find({ client, number: 1, latestMs }, ""));
+      assert.equal(keepers.length, copies);
+    }
+    await ringAll();
+    for (const key of KEYS) assert.deepEqual(await shards.call(key, "rung"), ["once", "once"]);
+    assert.equal(Math.round(load.copiedBytes / load.workBytes), copies - 1);
+    assert.ok(load.items > 2 * KEYS.length, "objects and index entries count");
+  });
+}
+
+test("children that get no calls drop the answers that they have inherited, and then rest", async () => {
+  const shards = new SplitShards([
+    defineObject("box", { initial: () => ({}), commands: { get: () => "x".repeat(60_000) } }),
+  ]);
+  await shards.world.until(Promise.all(["a", "b"].map((key) => shards.send(key, "get"))));
+  await shards.split(1);
+  const child = shards.machine(2);
+  assert.ok(child.answers.bytes > 120_000);
+  await shards.world.run(120_000);
+  const { index } = child;
+  await shards.world.run(120_000);
+  assert.deepEqual([child.answers.bytes, child.index], [0, index]);
+});
+
 test("a fill under way goes on in both children, and each counts what it leaves out", async () => {
   const shards = new SplitShards([{ ...boxOf(1), indexes: {} }]);
   const keys = Array.from({ length: 1_500 }, (_, at) => `k${at}`);
@@ -174,7 +228,7 @@ test("a child depends neither on the chunks of its parent nor on entries after t
   const child = Buffer.concat(await childOf(await shards.snapshot(), LOWER));
   await shards.world.run(60_000);
   await shards.operate(1, "hold", { id: "backup", forMs: 1_000 });
-  const entries = [versionsEntry(7, new Map([["box", 9]])), levelEntry(4), deliveredEntry([]), freezeEntry(1, 1)];
+  const entries = [versionsEntry(7, new Map([["box", 9]])), levelEntry(5), deliveredEntry([]), freezeEntry(1, 1)];
   for (const cmd of [...entries, rewindEntry(1, 19, 0), encodeEntry(shards.now, [])])
     shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
   const later = Buffer.concat(await shards.snapshot());
@@ -268,5 +322,36 @@ test("on disk a child is the same as in memory, and a retired parent opens witho
     assert.deepEqual([await again.getHash(), again.split], [await memory.getHash(), memory.split]);
     assert.equal(again.counts().size, entries.length === 0 ? 1 : 0);
     await again.close();
+  }
+});
+
+test("a retired parent gives the space of its file back while it runs, but not while a snapshot reads it", async (t) => {
+  const shards = new SplitShards([boxOf(1)]);
+  const state = encodeValue({ name: "", text: "x".repeat(500_000) }, "state");
+  for (const key of "abcd")
+    await shards.operate(1, "import", { records: [{ type: "box", key, state }], replace: false });
+  const { children } = await shards.seal(1);
+  for (const isRead of [false, true]) {
+    const options = { giveWay, directory: await tempDir(), cache: new SlotCache(20_000) };
+    const [disk, again] = [new DiskObjectMachine(1, new Map(), options), new DiskObjectMachine(1, new Map(), options)];
+    t.after(() => Promise.all([disk.close(), again.close()]));
+    const isLarge = (): boolean => statSync(join(options.directory, "data.mdb")).size > 1_000_000;
+    const apply = async (cmd: Uint8Array): Promise<void> => {
+      await disk.update([{ index: disk.index + 1, cmd }]);
+      await disk.sync();
+    };
+    await disk.open(NEVER);
+    await disk.recoverFromSnapshot(streamOf(await shards.snapshot()), NEVER);
+    const view = isRead ? disk.prepareSnapshot() : undefined;
+    await apply(retireEntry({ splitId: 1, children }));
+    assert.equal(isLarge(), isRead);
+    assert.equal(disk[ESTIMATE_BYTES]() > 1_000_000, isRead);
+    if (isRead) await disk.saveSnapshot(view, { write: async () => {} }, NEVER);
+    await apply(levelEntry(5));
+    assert.equal(isLarge(), false);
+    const hash = await disk.getHash();
+    await disk.close();
+    await again.open(NEVER);
+    assert.equal(await again.getHash(), hash);
   }
 });

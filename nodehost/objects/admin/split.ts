@@ -1,8 +1,9 @@
 /**
  * Makes the first snapshot of a child from that of its sealed parent, in one pass and without a host.
  *
- * A child gets what belongs to the objects of its slots, and a copy of all that belongs to no object: answers, counters,
- * the last number of each sender, staged rows and garbage. So it leaves out only what it knows to be its sibling's.
+ * A child gets what belongs to the objects of its slots, and a copy of all that belongs to no object: the answers of
+ * clients, counters, the last number of each sender, staged rows and garbage. So it leaves out only what it knows to be
+ * its sibling's.
  *
  * Invariants: the result does not depend on the replica, or on the entries that it has applied since the seal. Memory
  * holds one chunk, and one bit for each collection and incarnation of the sibling.
@@ -13,6 +14,7 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { readMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { readCalledKey } from "../state/answers.js";
 import {
   EMPTY_FRAME,
   type HeadView,
@@ -22,7 +24,7 @@ import {
   UNCOUNTED,
   writeHead,
 } from "../state/snapshot.js";
-import { inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
+import { dividesAnswers, inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { readTask, type Task, writeTask } from "../state/task-store.js";
 import { ChildRows } from "./child-rows.js";
@@ -80,6 +82,7 @@ class ChildSnapshot {
   #keptTo = 0;
   /** Position in `SECTIONS` of the one that is being written. */
   #section = 0;
+  #dividesAnswers = false;
 
   constructor({ splitId, firstSlot, lastSlot }: ChildOptions) {
     this.#splitId = splitId;
@@ -96,11 +99,12 @@ class ChildSnapshot {
     const splitId = this.#splitId;
     if (!isSealedBy(parent.split, splitId))
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
-    const index = parent.split.sealedIndex;
+    const { sealedIndex: index, sealedLevel: level } = parent.split;
+    this.#dividesAnswers = dividesAnswers(level);
     const announced = new Map([...parent.split.announced].map(([id, one]) => [inheritedRunner(id), one]));
     const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
     const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNCOUNTED]));
-    this.#write((w) => writeHead(w, { ...parent, ...counts, index, announced, holds: [], split }));
+    this.#write((w) => writeHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
   }
 
   /** Objects and rows are many, so this allocates nothing for most of them. */
@@ -143,7 +147,7 @@ class ChildSnapshot {
       case "objects":
         return this.#rows.keepsObject(r, this.#input, end);
       case "answers":
-        return true;
+        return this.#keepsClient(r);
       case "tasks":
         return this.#keepsTask(readTask(new ValueReader(this.#input.subarray(r.offset, end))));
       case "sent":
@@ -155,6 +159,11 @@ class ChildSnapshot {
         r.varint();
         return this.#has(slotOf(readMessage(r).key));
     }
+  }
+
+  #keepsClient(r: ValueReader): boolean {
+    const key = this.#dividesAnswers ? readCalledKey(r) : undefined;
+    return key === undefined || this.#has(slotOf(key));
   }
 
   #keepsTask(task: Task): boolean {

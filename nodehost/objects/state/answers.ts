@@ -82,6 +82,7 @@ export class Answers {
   readonly #accounts = new Map<string | undefined, Account>();
   #timeMs = 0;
   #bytes = 0;
+  #keyedBytes = 0;
   #clients = 0;
 
   /** Time of the shard in milliseconds since 1970. It never goes back. */
@@ -92,6 +93,11 @@ export class Answers {
   /** Approximate memory of all stored answers. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The part of `bytes` that belongs to idempotency keys. */
+  get keyedBytes(): number {
+    return this.#keyedBytes;
   }
 
   /** Number of clients and idempotency keys that are remembered. */
@@ -189,6 +195,7 @@ export class Answers {
   #charge(account: Account, client: Client, bytes: number): void {
     account.charge(client, bytes);
     this.#bytes += bytes;
+    if (client.object !== "") this.#keyedBytes += bytes;
   }
 
   /** Sets the time of a restored state. Expired answers stay, so that the state equals that of other replicas. */
@@ -268,6 +275,21 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
     if (caller !== undefined) w.varint(fingerprint);
     w.varint(index).u8(kind).text(code).blob(Buffer.from(value, "latin1"));
   }
+}
+
+/**
+ * Reads the start of what `writeClient` writes from version 2 on. Returns the key of the only object that the client
+ * has called, or undefined if that is not known.
+ *
+ * The first call of a client whose clock is ahead looks like one with an idempotency key. Its later calls go to any
+ * object, so the stored name counts only if there is no trace of a second call.
+ */
+export function readCalledKey(r: ValueReader): string | undefined {
+  r.text();
+  if (r.u8() !== 1) return undefined;
+  const [_caller, object, confirmed, _latestMs, count] = [r.text(), r.text(), r.varint(), r.varint(), r.varint()];
+  const isOneCall = object !== "" && confirmed === 0 && count === 1 && r.varint() === 1;
+  return isOneCall ? object.slice(object.indexOf(" ") + 1) : undefined;
 }
 
 const CLIENT_CHARS_MAX = 64;

@@ -6,15 +6,16 @@
  * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { isDiskFull } from "../../../shared/errors.js";
+import { errorText, isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
+import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
+import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
-import type { MachineOptions } from "./snapshot.js";
+import type { MachineOptions, MachineView } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import { hashOfObject, latin1Of, objectKind, ROW_KIND, readEncodedObject, type Stored } from "./stored-object.js";
 
@@ -45,6 +46,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #writing: Promise<void> | undefined;
   /** The store has the tables of objects and rows. A retired shard discards them with its next write. */
   #hasTables = true;
+  /** Snapshots that are prepared and not saved yet. They read the file, so it must stay open. */
+  #openViews = 0;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
     super(replicaId, definitions, options);
@@ -61,14 +64,16 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#mirror !== undefined && this.#disk?.hasFreePages === true;
   }
 
+  [ESTIMATE_BYTES](): number {
+    return this.#mirror === undefined ? 0 : (this.#disk?.bytes ?? 0);
+  }
+
   useHostEnv(env: Pick<Env, "logger" | "now">): void {
     this.#env = env;
   }
 
   async open(signal: AbortSignal): Promise<number> {
-    const { directory, cache, inTurn, openLmdb } = this.#options;
-    const open = openLmdb ?? lmdbOpener({ inTurn, signal, env: this.#env });
-    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), open);
+    this.#disk = await this.#openStore(lmdbOpener({ inTurn: this.#options.inTurn, signal, env: this.#env }));
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
     mirror.adopt(this.smallParts());
@@ -102,6 +107,20 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return super.lookup(query);
   }
 
+  override prepareSnapshot(): MachineView {
+    const view = super.prepareSnapshot();
+    this.#openViews += 1;
+    return view;
+  }
+
+  override async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
+    try {
+      await super.saveSnapshot(prepared, sink, signal);
+    } finally {
+      this.#openViews -= 1;
+    }
+  }
+
   async sync(): Promise<void> {
     for (const wanted = this.index; this.#durableIndex < wanted; ) await this.#write();
   }
@@ -131,6 +150,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#mirror = undefined;
     super.close();
     await this.#disk?.close();
+  }
+
+  #openStore(open: OpenLmdb): Promise<DiskStore> {
+    const { directory, cache, openLmdb = open } = this.#options;
+    return DiskStore.open(directory, cache, () => this.listener?.onDamaged(), openLmdb);
   }
 
   #openTables(): Opened {
@@ -167,7 +191,27 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
       index = this.index;
       mirror.update(this.smallParts());
     });
+    if (!this.#hasTables && this.#openViews === 0 && disk.isMostlyFree) await this.#replaceFile(disk);
     this.#durableIndex = index;
+  }
+
+  /**
+   * LMDB never shortens a file, but opening rewrites one that is mostly free. A retired shard reads nothing from its
+   * file, so it goes on meanwhile. Its copy has a few pages, and need not wait for the rewrites of other shards.
+   */
+  async #replaceFile(old: DiskStore): Promise<void> {
+    this.#mirror = undefined;
+    try {
+      await old.close();
+      this.#disk = await this.#openStore(lmdbOpener({}));
+    } catch (error) {
+      this.#disk = undefined;
+      this.#env?.logger.error({ error: errorText(error) }, "the file of a retired shard cannot be opened again");
+      throw error;
+    }
+    this.#mirror = this.#openTables().mirror;
+    const problem = this.rewrite?.problem;
+    if (problem !== undefined) this.#env?.logger.warn({ problem }, "the file of a retired shard cannot be rewritten");
   }
 }
 

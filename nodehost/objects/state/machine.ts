@@ -14,8 +14,9 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
-import { ESTIMATE_BYTES, HOLDS_OBJECTS } from "../../../shared/objects/port.js";
+import { ESTIMATE_BYTES, HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { HEAP_BYTES } from "../../../shared/types/heap.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
@@ -62,7 +63,16 @@ import {
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
-import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
+import {
+  afterOrder,
+  dividesAnswers,
+  FROZEN,
+  isOwnDelivery,
+  isRetired,
+  NEVER_SPLIT,
+  SplitPhase,
+  type SplitState,
+} from "./split.js";
 import { readObject, type Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
@@ -243,6 +253,23 @@ export abstract class ShardMachine {
     return this.#data.tables.objects.counts();
   }
 
+  /** The heap of tasks, sent messages and stored answers, which are in memory with either storage. */
+  protected workBytes(): number {
+    const { tasks, outbox, answers } = this;
+    const items = tasks.all.size + outbox.all.size + answers.clients;
+    return items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
+  }
+
+  [SPLIT_LOAD](): SplitLoad {
+    const { objects, rows } = this.#data.tables;
+    const { bytes, keyedBytes, clients } = this.#answers;
+    return {
+      items: sizeOf(objects).length + sizeOf(rows).length + this.#tasks.all.size,
+      workBytes: this.workBytes(),
+      copiedBytes: dividesAnswers(this.#level) ? bytes - keyedBytes : bytes + clients * WORK_HEAP_BYTES,
+    };
+  }
+
   find(type: string, key: string): Stored | undefined {
     return this.#data.tables.objects.get(type, key);
   }
@@ -372,7 +399,7 @@ export abstract class ShardMachine {
   #sealIfDrained(): void {
     if (this.#split.phase !== SplitPhase.Draining || this.#outbox.all.size > 0) return;
     const sealed = { phase: SplitPhase.Sealed, sealedIndex: this.#index, announced: new Map(this.#announced) };
-    this.#split = { ...this.#split, ...sealed };
+    this.#split = { ...this.#split, ...sealed, sealedLevel: this.#level };
   }
 
   /** The last message number stays. Without it, a courier whose delivery returns late would rewind its target. */
@@ -663,9 +690,7 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   }
 
   [HEAP_BYTES](): number {
-    const { tasks, outbox, answers } = this;
-    const items = tasks.all.size + outbox.all.size + answers.clients;
-    const work = items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
+    const work = this.workBytes();
     const tables = Object.values(this.data.tables);
     return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.heapBytes() : 0), work);
   }

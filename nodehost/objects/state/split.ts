@@ -4,7 +4,8 @@
  *   freeze  varint split, varint id of the shard
  *   thaw    varint split
  *   retire  varint split, children
- *   state   varint split, u8 phase, varint id of the shard, varint sealed index, announcements, children
+ *   state   varint split, u8 phase, varint id of the shard, varint sealed index, announcements, children; if it
+ *           is sealed, and was so at level 5 or higher, varint that level
  *   children  varint count, each a varint shard and a varint first slot
  *
  * Invariants: only an entry ends a freeze, never a timer. From the seal on, nothing changes that a child inherits. The
@@ -15,9 +16,10 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { areChildren, type ChildShard, type RetireOrder } from "../../../shared/objects/split.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { FEATURES } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Announcements, beginEntry, EntryKind, readAnnouncements, writeAnnouncements } from "./entry.js";
+import { type Announcements, beginEntry, EntryKind, LEVEL_4, readAnnouncements, writeAnnouncements } from "./entry.js";
 
 /** These numbers are stored. In all phases but the first, the shard is frozen. */
 export const SplitPhase = {
@@ -40,6 +42,8 @@ export interface SplitState {
   readonly sealedIndex: number;
   /** The versions of its replicas at that index. Its own go on changing, because they choose the runner. */
   readonly announced: Announcements;
+  /** While it is sealed: its feature level at that index. Its own may rise while its hosts make the children. */
+  readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
 }
 
@@ -49,6 +53,7 @@ export const NEVER_SPLIT: SplitState = {
   shardId: 0,
   sealedIndex: 0,
   announced: new Map(),
+  sealedLevel: LEVEL_4,
   children: [],
 };
 
@@ -92,6 +97,11 @@ export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean 
   return phase === SplitPhase.Sealed && splitId === id;
 }
 
+/** True if a shard that is sealed at this feature level gives the answer of an idempotency key to only one child. */
+export function dividesAnswers(level: number): boolean {
+  return level >= FEATURES.commandsOf05;
+}
+
 export function isRetired({ split }: { readonly split: SplitState }): boolean {
   return split.phase === SplitPhase.Retired;
 }
@@ -125,16 +135,19 @@ export function retireEntry({ splitId, children }: RetireOrder): Uint8Array {
 
 export function writeSplit(w: ValueWriter, split: SplitState): ValueWriter {
   w.varint(split.splitId).u8(split.phase).varint(split.shardId).varint(split.sealedIndex);
-  return writeChildren(writeAnnouncements(w, split.announced), split.children);
+  writeChildren(writeAnnouncements(w, split.announced), split.children);
+  return split.sealedLevel > LEVEL_4 ? w.varint(split.sealedLevel) : w;
 }
 
+/** The state must be the last thing in `r`. */
 export function readSplit(r: ValueReader): SplitState {
   const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
   const [announced, children] = [readAnnouncements(r), readChildren(r)];
   const hasChildren = phase === SplitPhase.Retired ? areChildren(children) : children.length === 0;
   if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
     throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
-  return { splitId, phase, shardId, sealedIndex, announced, children };
+  const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : LEVEL_4;
+  return { splitId, phase, shardId, sealedIndex, announced, sealedLevel, children };
 }
 
 function writeChildren(w: ValueWriter, children: readonly ChildShard[]): ValueWriter {

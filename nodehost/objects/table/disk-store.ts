@@ -9,6 +9,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
 import {
   type CheckedLmdb,
+  isMostlyFree,
   type LmdbRewrite,
   LmdbWriter,
   type OpenOptions,
@@ -77,6 +78,21 @@ export class DiskStore {
   get hasFreePages(): boolean {
     const { bytes, usedBytes } = pagesOf(this.#lmdb.db);
     return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);
+  }
+
+  /** The size of its pages, used or free. */
+  get bytes(): number {
+    try {
+      return pagesOf(this.#lmdb.db).bytes;
+    } catch {
+      // The file is damaged, which its next read reports.
+      return 0;
+    }
+  }
+
+  /** True if the next `open` would rewrite the file. */
+  get isMostlyFree(): boolean {
+    return isMostlyFree(this.#lmdb.db, this.bytes);
   }
 
   get damage(): OpError | undefined {

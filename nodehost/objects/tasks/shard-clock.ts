@@ -18,6 +18,11 @@ import { encodeEntry } from "../state/outcome.js";
 const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard looks whether the hosts' time has gone back. */
 const POLL_MS = 5_000;
+/**
+ * Answers expire only when an entry advances the time, and a split may wait for their room. So an idle shard with this
+ * many bytes of answers commits its time at this interval.
+ */
+const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /** A shard that is further ahead says so in the log and in its status. */
 export const NOTABLE_AHEAD_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
@@ -57,7 +62,9 @@ export class ShardClock {
     const { env, machine, shardId } = this.#replica;
     const now = this.now();
     const ahead = aheadMs(this.#replica);
-    if (ahead <= COMMIT_MS) return POLL_MS;
+    const { bytes, timeMs } = machine.answers;
+    const isSweepDue = bytes > IDLE_ANSWERS.bytes && now - timeMs >= IDLE_ANSWERS.ms && this.#replica.knowsTime();
+    if (ahead <= COMMIT_MS && !isSweepDue) return POLL_MS;
     if (ahead > NOTABLE_AHEAD_MS && env.now() >= this.#nextWarningMs) {
       this.#nextWarningMs = env.now() + WARN_EVERY_MS;
       const text = "the time of a shard's objects is ahead of the hosts, and runs slower until they have caught up";
