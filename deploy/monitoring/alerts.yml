@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: "{{ $value }} splits of one keyspace were aborted in a row"
           runbook: "RUNBOOK.md#splits-keep-failing"
+      - alert: DrumlineShardsOversized
+        expr: max(max_over_time(drumline_master_shards_oversized[2m])) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} shards are too large to be split automatically"
+          runbook: "RUNBOOK.md#a-shard-is-too-large-for-auto"
       - alert: DrumlineReplicaStalled
         expr: drumline_replicas_stalled > 0
         for: 2m

@@ -46,6 +46,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
     splits.oldestMs / 1000,
   );
   set("split_failures", "Most splits in a row that were aborted in one keyspace that should grow", splits.failures);
+  set("shards_oversized", "Shards that auto does not split, because the pause would be too long", splits.oversized);
   set("shards_retired", "Shards that were split, and only forward calls", splits.retired);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
   set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);

@@ -32,7 +32,7 @@ export {
   shardLoss,
   silentMemberHosts,
 } from "./repair/survivors.js";
-export { firstShardCount } from "./split/auto-shards.js";
+export { countOversized, firstShardCount } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
 export { unknownParentOf } from "./split/unknown-split.js";
 export { successorsOf } from "./successors.js";

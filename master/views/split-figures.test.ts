@@ -19,6 +19,21 @@ test("a split is open until its shard runs again, and failures count while the k
     state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted, failures: 3 } });
     return splitFigures(world.view());
   };
-  assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, retired: 1 });
+  assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, oversized: 0, retired: 1 });
   assert.deepEqual([figures(3).failures, figures(2).failures], [3, 0]);
+});
+
+test("a shard is oversized if only its pause keeps auto from splitting it", () => {
+  const world = World.ready(3);
+  world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: world.nowMs });
+  assert.ok(world.runUntil(() => world.whole && world.shards.size === 2, 20_000));
+  const keyspace = world.state.keyspaces.get("main") ?? assert.fail();
+  const oversized = (wanted: Growth["wanted"], ...megabytes: number[]): number => {
+    for (const [at, size] of megabytes.entries())
+      Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, sizeBytes: size * 1e6 });
+    world.run(5_000);
+    world.state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted } });
+    return splitFigures(world.view()).oversized;
+  };
+  assert.deepEqual([oversized("auto", 140, 60), oversized("auto", 140, 1), oversized(2, 140, 60)], [1, 0, 0]);
 });

@@ -1,7 +1,7 @@
 /** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ESTIMATE_BYTES } from "../../shared/objects/port.js";
+import { ESTIMATE_BYTES, SPLIT_LOAD } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import { type MeteredReplica, ShardLoads } from "./shard-loads.js";
 
@@ -32,7 +32,7 @@ function rig(onDisk = false) {
     await loads.measure();
     return loads.of(7);
   };
-  return { now, raft, rsm, replica, loads, window };
+  return { now, raft, rsm, replica, sizes, loads, window };
 }
 
 const NO_RATES = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0 };
@@ -95,4 +95,20 @@ test("objects in memory have the size that their machine estimates, however long
   assert.equal((await window(1_000_000))?.sizeBytes, 700);
   machine.bytes = 5_000;
   assert.equal((await window(0))?.sizeBytes, 5_000);
+});
+
+test("a shard of objects reports what a split depends on from its first report, and early during an import", async () => {
+  const { now, rsm, sizes, loads, window } = rig(true);
+  const split = { items: 10, workBytes: 300, copiedBytes: 200 };
+  Object.assign(rsm, { machine: { [ESTIMATE_BYTES]: () => 700, [SPLIT_LOAD]: () => split } });
+  sizes.of = () => 0;
+  assert.deepEqual(await window(0), { ...NO_RATES, sizeBytes: 700, ...split });
+  split.items = 60_000;
+  rsm.enqueuedBytes += 3_000_000;
+  now.ms += 1_000;
+  await loads.measure();
+  assert.equal(loads.of(7)?.items, 60_000);
+  await window(0);
+  split.copiedBytes = 2_000_000;
+  assert.equal((await window(0))?.copiedBytes, 2_000_000);
 });

@@ -6,19 +6,29 @@
  * steadily used shards add no rows to the reports.
  */
 import type { Env } from "../../shared/env/env.js";
-import { ESTIMATE_BYTES } from "../../shared/objects/port.js";
-import type { ShardLoad } from "../../shared/types/control.js";
+import { ESTIMATE_BYTES, SPLIT_LOAD } from "../../shared/objects/port.js";
+import type { ShardLoad, SplitLoad } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "../engine/index.js";
 import type { MachineSizes } from "./machine-sizes.js";
 
 /** Long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
+/** A shard of objects ends its window after this much log and time. In a whole window an import could outgrow a split. */
+const SHORT_WINDOW = { bytes: 2_000_000, ms: 1_000 };
 
 /** A change is noticeable if it is larger than this and than a quarter of the last reported value. */
-const NOTICEABLE: ShardLoad = { writesPerSecond: 1, readsPerSecond: 1, bytesPerSecond: 4_096, sizeBytes: 0 };
+const NOTICEABLE = {
+  writesPerSecond: 1,
+  readsPerSecond: 1,
+  bytesPerSecond: 4_096,
+  sizeBytes: 0,
+  items: 1_000,
+  workBytes: 1_000_000,
+  copiedBytes: 100_000,
+};
 const NOTICEABLE_PART = 1 / 4;
-const FIELDS = ["writesPerSecond", "readsPerSecond", "bytesPerSecond", "sizeBytes"] as const;
+const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /** The masters fill heaps by this figure, so a change is noticeable from this part of it, and of the whole heap. */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 
@@ -27,6 +37,11 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
   readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
   readonly snapshotter: Pick<Replica["snapshotter"], "newest">;
 };
+
+interface ObjectEstimates {
+  [ESTIMATE_BYTES]?(): number;
+  [SPLIT_LOAD]?(): SplitLoad;
+}
 
 /** Counters of a shard at the beginning of its window, and its load as reported. */
 interface Metered {
@@ -72,7 +87,7 @@ export class ShardLoads {
       if (!replica.working || (!isLeader && replica.rsm.queries === 0)) continue;
       const last = this.#metered.get(replica.shardId);
       const known = last?.isLeader === isLeader ? last : undefined;
-      const isOpen = known?.replicaId === replica.replicaId && nowMs - known.sinceMs < WINDOW_MS;
+      const isOpen = known?.replicaId === replica.replicaId && nowMs - known.sinceMs < windowMs(replica, known);
       metered.set(replica.shardId, isOpen ? known : this.#next(replica, known, nowMs));
     }
     this.#metered = metered;
@@ -96,6 +111,7 @@ export class ShardLoads {
       bytesPerSecond: Math.round((counts.bytes - was.bytes) / seconds),
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
       ...(heapBytes > 0 && { heapBytes }),
+      ...(isLeader && estimatesOf(replica)?.[SPLIT_LOAD]?.()),
     };
     const reported = known?.load;
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;
@@ -108,13 +124,22 @@ export class ShardLoads {
 
   #sizeOf(replica: MeteredReplica): number {
     const { rsm, snapshotter } = replica;
-    if (rsm.onDisk) return this.#options.sizes.of(replica);
+    const estimate = (): number | undefined => estimatesOf(replica)?.[ESTIMATE_BYTES]?.();
+    // The child of a split may be split again before the size of its directory has been read.
+    if (rsm.onDisk) return this.#options.sizes.of(replica) || (estimate() ?? 0);
     // Masters split shards of objects by size. A snapshot may be far behind, and the log grows with one busy object.
-    const { machine } = rsm;
-    const estimate = machine !== undefined && ESTIMATE_BYTES in machine ? machine[ESTIMATE_BYTES] : undefined;
-    if (typeof estimate === "function") return estimate.call(machine);
-    return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
+    return estimate() ?? snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
   }
+}
+
+/** Undefined unless the replica holds objects. */
+function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | undefined {
+  return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
+}
+
+function windowMs(replica: MeteredReplica, { isLeader, bytes }: Metered): number {
+  const growsFast = isLeader && replica.rsm.enqueuedBytes - bytes >= SHORT_WINDOW.bytes;
+  return growsFast && estimatesOf(replica) !== undefined ? SHORT_WINDOW.ms : WINDOW_MS;
 }
 
 function isBusy(load: ShardLoad | undefined): boolean {
@@ -124,6 +149,6 @@ function isBusy(load: ShardLoad | undefined): boolean {
 function isNoticeable(was: ShardLoad | undefined, is: ShardLoad): boolean {
   return FIELDS.some((field) => {
     const before = was?.[field] ?? 0;
-    return Math.abs(is[field] - before) > Math.max(NOTICEABLE[field], before * NOTICEABLE_PART);
+    return Math.abs((is[field] ?? 0) - before) > Math.max(NOTICEABLE[field], before * NOTICEABLE_PART);
   });
 }

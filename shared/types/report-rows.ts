@@ -45,7 +45,10 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
       was?.readsPerSecond === load?.readsPerSecond &&
       was?.bytesPerSecond === load?.bytesPerSecond &&
       was?.sizeBytes === load?.sizeBytes &&
-      was?.heapBytes === load?.heapBytes)
+      was?.heapBytes === load?.heapBytes &&
+      was?.items === load?.items &&
+      was?.workBytes === load?.workBytes &&
+      was?.copiedBytes === load?.copiedBytes)
   );
 }
 

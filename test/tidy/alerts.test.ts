@@ -69,6 +69,16 @@ test("a heap that stays nearly full makes a ticket, and one that keeps refusing 
   ),
 );
 
+test("a shard that stays too large for auto makes a ticket", { skip }, () =>
+  checkAlerts(
+    [
+      { at: "16m", series: { drumline_master_shards_oversized: "1x70" }, firing: [ticket("DrumlineShardsOversized")] },
+      { at: "16m", series: { drumline_master_shards_oversized: "1x24 0x50" }, firing: [] },
+    ],
+    "DrumlineShardsOversized",
+  ),
+);
+
 test("a split that lasts a minute pages, and three that are aborted in a row make a ticket", { skip }, () =>
   checkAlerts(
     [

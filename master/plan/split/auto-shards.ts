@@ -4,23 +4,24 @@
  * Shards are never merged, so it must come to rest, and must not act on what passes:
  * - It looks at the number of hosts and at sizes, never at load. The load may come from one key, which no split
  *   divides.
+ * - The bytes of a backlog and of stored answers make a pause longer, but are no reason for a split.
  * - A host counts only when it has been up for `calmMs`.
  * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
  *
  * It keeps no memory, so a new leading master decides the same.
  */
-import { bytesText } from "../../../shared/codec/size-text.js";
+import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
-import { type HostRecord, type KeyspaceRecord, type ShardSpec, slotsOf } from "../../db/index.js";
+import { growthOf, type HostRecord, type KeyspaceRecord, type ShardSpec, slotsOf } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { whyUnfit } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
-import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
+import { expectedPauseMs, PAUSE_MS_MAX, weightOf, weightText } from "./pause.js";
 
-/** Reported sizes lag by up to a quarter, so a shard is split before it has 64 MiB. */
+/** The weight at which a shard is split. Reports lag by up to a quarter, so that is before it has 64 MiB. */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 const SHARDS_MAX = 1_024;
 /** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
@@ -36,7 +37,8 @@ interface Part {
   readonly shardId: ShardId;
   readonly slots: number;
   /** Undefined while no leader reports it. */
-  readonly sizeBytes: number | undefined;
+  readonly load: ShardLoad | undefined;
+  readonly weight: number;
 }
 
 interface Wish {
@@ -56,10 +58,7 @@ export function firstShardCount(view: PlanView, spec: ShardSpec): number {
 /** Undefined if the keyspace has the shards that it needs. Ask only while none of its shards is being split. */
 export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
-  const parts = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
-    const sizeBytes = ctx.view.image.leaderOf(shardId, ctx.fresh)?.info.load?.sizeBytes;
-    return { shardId, slots: lastSlot - firstSlot + 1, sizeBytes };
-  });
+  const parts = partsOf(ctx, keyspace);
   const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
@@ -70,20 +69,39 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
   return { waiting: `keyspace ${keyspace.name} is not split although ${reason}: ${obstacle}` };
 }
 
+/** The number of shards that `auto` would split for their size, and leaves to an operator because of the pause. */
+export function countOversized(view: PlanView): number {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  return [...view.db.keyspaces.values()]
+    .filter((one) => growthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
+    .flatMap((keyspace) =>
+      forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(
+        ({ part, obstacle }) => obstacle !== undefined && obstacle === whyTooLong(keyspace, part),
+      ),
+    ).length;
+}
+
+function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {
+  return slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
+    const load = ctx.view.image.leaderOf(shardId, ctx.fresh)?.info.load;
+    return { shardId, slots: lastSlot - firstSlot + 1, load, weight: weightOf(load, storageOf(keyspace.spec.app)) };
+  });
+}
+
 /** The shards that are too large, the largest first. */
 function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Part[]): Wish[] {
-  const large = parts.filter(({ sizeBytes = 0 }) => sizeBytes >= AUTO_SPLIT_BYTES);
+  const large = parts.filter(({ weight }) => weight >= AUTO_SPLIT_BYTES);
   if (large.length === 0) return [];
-  large.sort((a, b) => (b.sizeBytes ?? 0) - (a.sizeBytes ?? 0));
+  large.sort((a, b) => b.weight - a.weight);
   const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
   return large.map((part) => {
-    const reason = `shard ${part.shardId} has grown to ${bytesText(part.sizeBytes ?? 0)}`;
+    const reason = `shard ${part.shardId} has grown to ${weightText(part.load, storageOf(keyspace.spec.app))}`;
     return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
   });
 }
 
-function densityOf({ sizeBytes = 0, slots }: Part): number {
-  return sizeBytes / slots;
+function densityOf({ weight, slots }: Part): number {
+  return weight / slots;
 }
 
 /**
@@ -94,7 +112,7 @@ function whyNotForSize(part: Part, byDensity: readonly Part[]): string | undefin
   const others = byDensity.filter((other) => other !== part);
   const usual = others[(others.length - 1) >> 1];
   if (usual === undefined || densityOf(usual) * part.slots >= AUTO_SPLIT_BYTES / 2) return undefined;
-  const unknown = others.find(({ sizeBytes }) => sizeBytes === undefined);
+  const unknown = others.find(({ load }) => load === undefined);
   if (unknown !== undefined) return `the size of shard ${unknown.shardId} is not known yet`;
   return "the other shards are far smaller, so it holds a few large objects, which a split does not divide";
 }
@@ -134,17 +152,17 @@ function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
   return preferred.length > 0 ? preferred : able;
 }
 
-function whyNotThis(
-  ctx: PlanContext,
-  { spec }: KeyspaceRecord,
-  { shardId, slots, sizeBytes }: Part,
-): string | undefined {
+function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): string | undefined {
+  const { shardId, slots, load } = part;
   if (slots < 2) return `shard ${shardId} has only one slot`;
   const shard = ctx.view.db.shards.get(shardId);
   const hold = shard === undefined ? "" : ctx.holdOf(shard);
   if (hold !== "") return `shard ${shardId} is ${hold}`;
-  if (sizeBytes === undefined) return `the size of shard ${shardId} is not known yet`;
-  const pauseMs = expectedPauseMs(sizeBytes, storageOf(spec.app));
+  return load === undefined ? `the size of shard ${shardId} is not known yet` : whyTooLong(keyspace, part);
+}
+
+function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): string | undefined {
+  const pauseMs = expectedPauseMs(load, storageOf(spec.app));
   if (pauseMs <= PAUSE_MS_MAX) return undefined;
   const order = `drumline shard split ${shardId} --allow-pause`;
   return `shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${order}`;

@@ -1,11 +1,13 @@
 /** Tests when a split begins and when it is given up, with the reports of a model. The system simulator runs whole splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterInfo, HostLoad, SplitReport } from "../../../shared/types/control.js";
+import type { ClusterInfo, HostLoad, ShardLoad, SplitReport } from "../../../shared/types/control.js";
 import { specOf, World } from "../../../test/planner/planner-world.js";
 import type { Command } from "../../db/index.js";
 import type { ObservationView } from "../../detect/index.js";
+import { PlanContext } from "../context.js";
 import { forecastGrowth, type PlanView, plan } from "../index.js";
+import { whyNoRoom } from "./room.js";
 
 const MB = 1_000_000;
 
@@ -13,27 +15,32 @@ const MB = 1_000_000;
 class Growing {
   readonly world = World.ready(3);
   sizeBytes = MB;
+  shardLoad: Partial<ShardLoad> = {};
   load: Partial<HostLoad> = {};
   split: SplitReport = { splitId: 0, phase: "open" };
   view: Partial<PlanView> = {};
 
-  constructor() {
+  constructor(names = ["main"]) {
     const { world } = this;
-    world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0], atMs: 0 });
+    for (const name of names) world.commit({ kind: "createKeyspace", spec: specOf({ name }), shardIds: [0], atMs: 0 });
     world.run(10_000);
     world.commit({ kind: "setFeatureLevel", level: 4 });
-    this.want(false);
+    for (const name of names) this.want(false, name);
   }
 
-  want(allowsPause: boolean): void {
-    this.world.commit({ kind: "setWantedShards", keyspace: "main", wanted: 3, allowsPause, reason: "", atMs: 0 });
+  want(allowsPause: boolean, keyspace = "main"): void {
+    this.world.commit({ kind: "setWantedShards", keyspace, wanted: 3, allowsPause, reason: "", atMs: 0 });
   }
 
   seen(): PlanView {
     const view = this.world.view();
     const real = view.image;
     const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: this.sizeBytes };
-    const row = (info: ClusterInfo): ClusterInfo => ({ ...info, load, split: this.split });
+    const row = (info: ClusterInfo): ClusterInfo => ({
+      ...info,
+      load: { ...load, ...this.shardLoad },
+      split: this.split,
+    });
     const own: Partial<ObservationView> = {
       leaderOf(shardId, fresh) {
         const claim = real.leaderOf(shardId, fresh);
@@ -94,6 +101,43 @@ test("a split waits for what excludes it, and the masters say what that is", () 
     const { notDone } = plan(g.seen(), g.world.view().detector.effectiveMs, 1);
     assert.match(notDone.find(({ text }) => text.startsWith("keyspace main is not split"))?.text ?? "", reason);
   }
+});
+
+test("waiting work and stored answers need room with either storage, and answers that are copied need more", () => {
+  const g = new Growing();
+  g.load = { diskSizeBytes: 1e12, diskFreeBytes: 1e12, heapLimitBytes: 512 * MB, heapLiveBytes: 250 * MB };
+  for (const storage of ["memory", "disk"] as const) {
+    const lack = (workBytes: number, copiedBytes: number): string => {
+      g.shardLoad = { workBytes, copiedBytes, heapBytes: storage === "memory" ? workBytes : 0 };
+      const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
+      return whyNoRoom(ctx, "h1", ctx.view.image.leaderOf(1, ctx.fresh)?.info.load, storage) ?? "";
+    };
+    assert.equal(lack(40 * MB, MB), "");
+    assert.match(lack(40 * MB, 40 * MB), /another copy of 40 MB of stored answers/);
+    assert.match(lack(200 * MB, 0), /of free heap/);
+  }
+});
+
+test("a host makes the children of one split at a time, even for different keyspaces", () => {
+  const g = new Growing(["main", "other"]);
+  assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
+});
+
+test("many small objects and waiting work make the expected pause longer", () => {
+  for (const shardLoad of [{ items: 2_000_000 }, { workBytes: 200 * MB }]) {
+    assert.match(Object.assign(new Growing(), { shardLoad }).step(), /more than 5 s/);
+  }
+});
+
+test("auto splits a shard of small objects while its pause is below 3 s, and none for the bytes of a backlog", () => {
+  const g = new Growing();
+  const keyspace = g.world.state.keyspaces.get("main") ?? assert.fail();
+  const forecast = (wanted: 2 | "auto"): string => forecastGrowth(g.seen(), keyspace, wanted).lines.join();
+  g.shardLoad = { items: 249_000, workBytes: 60 * MB };
+  assert.doesNotMatch(forecast("auto"), /has grown/);
+  g.shardLoad = { items: 250_000 };
+  assert.match(forecast("auto"), /shard 1 is split: shard 1 has grown to 250000 objects, rows and tasks/);
+  assert.match(forecast(2), /about 2.8 s/);
 });
 
 test("a long pause is announced, and is accepted on request", () => {

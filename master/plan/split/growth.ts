@@ -43,7 +43,8 @@ export function growKeyspaces(ctx: PlanContext): GrowthPlan {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
     if (next === undefined) continue;
     if ("waiting" in next) notDone.push({ shardId: 0, text: next.waiting });
-    else actions.push(commit(next.command.shardId, next.command, next.command.reason));
+    // The next pass knows which hosts this split occupies.
+    else if (actions.length === 0) actions.push(commit(next.command.shardId, next.command, next.command.reason));
   }
   return { actions, notDone };
 }
@@ -84,8 +85,8 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
   }
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
-      const sizeBytes = view.image.leaderOf(shardId, ctx.fresh)?.info.load?.sizeBytes ?? 0;
-      return { shardId, pauseMs: expectedPauseMs(sizeBytes, storageOf(spec.app)) };
+      const load = view.image.leaderOf(shardId, ctx.fresh)?.info.load;
+      return { shardId, pauseMs: expectedPauseMs(load, storageOf(spec.app)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined) return { obstacle, lines: [`keyspace ${name} stays at ${wanted} shards`], against: "" };

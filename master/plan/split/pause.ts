@@ -1,4 +1,6 @@
 /** Estimates how long a split pauses its shard. `npm run bench -- split` measures the real pause. */
+import { bytesText } from "../../../shared/codec/size-text.js";
+import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 
 /** A split that is expected to pause its shard for longer needs the consent of an operator. */
@@ -8,7 +10,21 @@ export const PAUSE_MS_MAX = 5_000;
 const FIXED_MS = 1_000;
 /** How fast a host writes and loads the two new shards, in bytes of the size that the old one reports. */
 const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_024, disk: 32 * 1_024 };
+/** However small an object, a row or a task is, it takes as long as this many bytes. */
+const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
 
-export function expectedPauseMs(sizeBytes: number, storage: ObjectStorage): number {
-  return FIXED_MS + Math.ceil(sizeBytes / BYTES_PER_MS[storage]);
+/** The size of a shard or, if its items are small, the size of a shard of large items that takes as long to split. */
+export function weightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
+  return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
+}
+
+export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
+  const { workBytes = 0, copiedBytes = 0 } = load ?? {};
+  return FIXED_MS + Math.ceil((weightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
+}
+
+/** Names what the weight of a shard comes from. */
+export function weightText(load: ShardLoad | undefined, storage: ObjectStorage): string {
+  const { sizeBytes = 0, items = 0 } = load ?? {};
+  return weightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }

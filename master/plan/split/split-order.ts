@@ -1,5 +1,4 @@
 /** Decides whether the split of a shard may begin now, and builds its command. Operators and the planner ask alike. */
-import { bytesText } from "../../../shared/codec/size-text.js";
 import { SLOTS } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
@@ -17,7 +16,7 @@ import {
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { passShard } from "../shard-rules.js";
-import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
+import { expectedPauseMs, PAUSE_MS_MAX, weightText } from "./pause.js";
 import { whyNoRoom } from "./room.js";
 
 /** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
@@ -78,12 +77,12 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     const why = [status.doing, status.waiting].filter((text) => text !== "").join("; ");
     return rejected(`shard ${shardId} is not healthy: ${why || status.health}`);
   }
-  const sizeBytes = leader.load?.sizeBytes ?? 0;
+  const storage = storageOf(shard.spec.app);
   for (const { hostId, role } of facts?.members ?? []) {
-    const lack = role === "witness" ? undefined : whyNoRoom(ctx, hostId, sizeBytes, storageOf(shard.spec.app));
+    const lack = role === "witness" ? undefined : whyNoRoom(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return rejected(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
   }
-  const pauseMs = expectedPauseMs(sizeBytes, storageOf(shard.spec.app));
+  const pauseMs = expectedPauseMs(leader.load, storage);
   const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
   const atSlot = cutSlot(slots, wish.toward);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
@@ -94,7 +93,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} is split into two new shards on its hosts, with slots ${halves}`,
-      `it has ${bytesText(sizeBytes)}, so its calls wait for about ${secondsText(pauseMs)}`,
+      `it has ${weightText(leader.load, storage)}, so its calls wait for about ${secondsText(pauseMs)}`,
     ],
     against: pauseObjection(shardId, pauseMs),
   };
