@@ -103,7 +103,16 @@ const ROW: ClusterInfo = {
 };
 
 const logEnd = fc.record({ index: positive, term: uint });
-const load = fc.record({ writesPerSecond: uint, readsPerSecond: uint, bytesPerSecond: uint, sizeBytes: uint });
+const load = fc.record({
+  writesPerSecond: uint,
+  readsPerSecond: uint,
+  bytesPerSecond: uint,
+  sizeBytes: uint,
+  heapBytes: positive,
+  items: positive,
+  workBytes: positive,
+  copiedBytes: positive,
+});
 const clusterRow = fc
   .tuple(clusterInfo, fc.option(logEnd, { nil: undefined }), fc.option(load))
   .map(([row, end, measured]): ClusterInfo => {

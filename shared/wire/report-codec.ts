@@ -339,6 +339,9 @@ export function shardLoadFromWire(m: drumline.v1.ShardLoad.$Properties): ShardLo
     bytesPerSecond: uint(m.bytesPerSecond, "bytesPerSecond"),
     sizeBytes: uint(m.sizeBytes, "sizeBytes"),
     ...(m.heapBytes ? { heapBytes: uint(m.heapBytes, "heapBytes") } : {}),
+    ...(m.items ? { items: uint(m.items, "items") } : {}),
+    ...(m.workBytes ? { workBytes: uint(m.workBytes, "workBytes") } : {}),
+    ...(m.copiedBytes ? { copiedBytes: uint(m.copiedBytes, "copiedBytes") } : {}),
   };
 }
 

@@ -66,10 +66,11 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
     { storage, effectsFinishMs: FINISH_MS[(seed >> 1) % FINISH_MS.length] ?? 0, keyspace: parts.splits.attach },
   );
   const run = new Run({ ...parts, objects });
-  const problems = await run.run(faults, strikes).then(
+  const problems: string[] = await run.run(faults, strikes).then(
     () => [],
     (error: unknown) => [errorText(error)],
   );
+  for (const { fatal } of objects.cluster.machines) problems.unshift(...fatal.map(errorText));
   const { situations, nemesis } = run;
   const log = [...nemesis.log, ...parts.splits.log].sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
   const summary = [storage, ...counted(nemesis.incidents.map(({ fault }) => fault)), ...counted(situations)].join(", ");

@@ -14,6 +14,7 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { readMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { readCalledKey } from "../state/answers.js";
 import {
   EMPTY_FRAME,
@@ -24,7 +25,7 @@ import {
   UNCOUNTED,
   writeHead,
 } from "../state/snapshot.js";
-import { dividesAnswers, inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
+import { inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { readTask, type Task, writeTask } from "../state/task-store.js";
 import { ChildRows } from "./child-rows.js";
@@ -100,7 +101,7 @@ class ChildSnapshot {
     if (!isSealedBy(parent.split, splitId))
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
     const { sealedIndex: index, sealedLevel: level } = parent.split;
-    this.#dividesAnswers = dividesAnswers(level);
+    this.#dividesAnswers = shardSupports(level, "dividedAnswers");
     const announced = new Map([...parent.split.announced].map(([id, one]) => [inheritedRunner(id), one]));
     const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
     const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNCOUNTED]));

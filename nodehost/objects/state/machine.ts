@@ -63,16 +63,7 @@ import {
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
-import {
-  afterOrder,
-  dividesAnswers,
-  FROZEN,
-  isOwnDelivery,
-  isRetired,
-  NEVER_SPLIT,
-  SplitPhase,
-  type SplitState,
-} from "./split.js";
+import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
 import { readObject, type Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
@@ -266,7 +257,9 @@ export abstract class ShardMachine {
     return {
       items: sizeOf(objects).length + sizeOf(rows).length + this.#tasks.all.size,
       workBytes: this.workBytes(),
-      copiedBytes: dividesAnswers(this.#level) ? bytes - keyedBytes : bytes + clients * WORK_HEAP_BYTES,
+      copiedBytes: shardSupports(this.#level, "dividedAnswers")
+        ? bytes - keyedBytes
+        : bytes + clients * WORK_HEAP_BYTES,
     };
   }
 

@@ -16,7 +16,6 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { areChildren, type ChildShard, type RetireOrder } from "../../../shared/objects/split.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { FEATURES } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type Announcements, beginEntry, EntryKind, LEVEL_4, readAnnouncements, writeAnnouncements } from "./entry.js";
@@ -95,11 +94,6 @@ export function afterOrder(split: SplitState, kind: number, r: ValueReader, isPa
 
 export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean {
   return phase === SplitPhase.Sealed && splitId === id;
-}
-
-/** True if a shard that is sealed at this feature level gives the answer of an idempotency key to only one child. */
-export function dividesAnswers(level: number): boolean {
-  return level >= FEATURES.commandsOf05;
 }
 
 export function isRetired({ split }: { readonly split: SplitState }): boolean {
