@@ -173,7 +173,7 @@ export class ObjectFaults {
     const { cluster } = this.#objects;
     const machine = cluster.machine(number);
     if (fault === "clock") machine.clockAheadMs = isOn ? DOWNTIME_MS : 0;
-    else if (fault === "fullDisk") machine.disk.capacityBytes = isOn ? 0 : Number.MAX_SAFE_INTEGER;
+    else if (fault === "fullDisk") machine.disk.capacityBytes = isOn ? machine.disk.usedBytes : Number.MAX_SAFE_INTEGER;
     else {
       this.#fullHostId = (isOn && machine.host?.hostId) || this.#fullHostId;
       const hello = { hostId: this.#fullHostId, raftAddress: machine.address };
