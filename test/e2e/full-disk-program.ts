@@ -60,8 +60,8 @@ async function add(key: string): Promise<string> {
   }
 }
 
-function logBytes(): number {
-  const wal = join(data, "host", "wal");
+function logBytes(owner = "host"): number {
+  const wal = join(data, owner, "wal");
   const sizeOf = (name: string): number => statSync(join(wal, name), { throwIfNoEntry: false })?.size ?? 0;
   return readdirSync(wal).reduce((sum, name) => sum + sizeOf(name), 0);
 }
@@ -73,6 +73,8 @@ const STEPS: Record<string, () => Promise<unknown>> = {
       .add()
       .then(() => "added"),
   rows: async () => (await Promise.all(KEYS.map((key) => log(key).size()))).reduce((sum, size) => sum + size),
+  shortLogs: () =>
+    eventually("both logs are short", () => ["host", "master"].every((owner) => logBytes(owner) <= SHORT_LOG_BYTES)),
   async fill() {
     for (let pages = 0; ; ) {
       // While the log still has space to give back, a refusal does not last.

@@ -64,6 +64,9 @@ test("it starts, reads and deletes although another program has taken every free
   assert.deepEqual(await live("add", "add", "kill"), ["added", "added"]);
   disk.fill();
   assert.deepEqual(await live("rows", "addOnceThereIsRoom"), [400, "added"], "the logs have given their space back");
+  // One log was enough for that. While the other one has space to give back, a refusal does not last.
+  disk.fill();
+  await live("shortLogs");
   disk.fill();
   assert.deepEqual(await live("rows", "add", "trim", "rows"), [600, "DL_ERR_DISK_FULL", "trimmed", 10]);
 });
