@@ -221,7 +221,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "expired-object-admits-effects",
     file: "nodehost/objects/tasks/expirer.ts",
-    find: "(origin === undefined || !this.#effects.includes(expiry, origin))",
+    find: "origin === undefined || !this.#effects.includes(expiry, origin)",
     replace: "origin === undefined",
     invariant: "an effect from before the downtime reaches an object that is long past its expiry",
   },
