@@ -75,6 +75,8 @@ export const LIMITS = {
   callBytesMax: 160 * 1024 * 1024,
   /** The part of `callBytesMax` that every connection may always use. */
   connectionCallBytesMin: 256 * 1024,
+  /** HTTP/2 window of gRPC streams and connections. It is renewed when half is used, so half moves per round trip. */
+  flowWindowBytes: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   snapshotStreamsOutMax: 4,
   snapshotStreamsInMax: 4,

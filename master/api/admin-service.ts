@@ -97,7 +97,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
     );
   server.addService(MASTER_SERVICE, serve(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
   const address = await bindServer(server, options.address, guard);
-  limits.limitIdle(server);
+  limits.limitConnections(server);
   const close = async (): Promise<void> => {
     forwarder.close();
     guard?.close();

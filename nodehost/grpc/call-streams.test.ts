@@ -1,10 +1,12 @@
 /** Call streams between a real client and a real server. The test defines the state machine. */
 import assert from "node:assert/strict";
+import { connect } from "node:http2";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
 import { CallLimits } from "../../shared/access/index.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { CallMemory } from "../../shared/wire/call-memory.js";
 import { type AnswerSent, CALLS, type CallsReplySent } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
@@ -19,9 +21,9 @@ type Calls = CallStreamsOptions["calls"];
 const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId: 0, leaderTerm: 0 };
 
 /** The clock of the streams stands still by default, so windows and turns do not depend on the machine. */
-async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0) {
+async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemory) {
   const env = createSteadyEnv();
-  const limits = new CallLimits(env);
+  const limits = new CallLimits(env, memory);
   const server = new Server(limits.serverOptions());
   const streams = new CallStreams({
     calls: {
@@ -178,6 +180,24 @@ test("a client that does not read replies is refused before its reads fill the m
   assert.ok(refused.length >= calls.length - made);
   const kinds = new Set(refused.map(({ error }) => `${error?.code} ${error?.outcome}`));
   assert.deepEqual([...kinds], ["DL_ERR_SYSTEM_BUSY rejected"]);
+});
+
+test("replies count as memory until they have left the process, and no longer", async (t) => {
+  const memory = new CallMemory();
+  const begin = t.mock.method(memory, "begin");
+  const data = Buffer.alloc(300_000);
+  const propose = async () => ({ ...WRITTEN, data });
+  const { address } = await serve(t, { propose }, undefined, memory);
+  const session = connect(`http://${address}`).on("error", () => {});
+  t.after(() => session.destroy());
+  const stream = session.request({ ":method": "POST", ":path": CALLS.path, "content-type": "application/grpc" });
+  const message = CALLS.requestSerialize({ calls: [1, 2, 3].map((id) => ({ id, propose: { shardId: 1 } })) });
+  stream.on("error", () => {}).write(Buffer.concat([Buffer.of(0, 0, 0, 0, message.length), message]));
+  await eventually("the first reply begins", () => stream.readableLength > 1_000);
+  const unread = () => memory.answersOf(begin.mock.calls[0]?.arguments[0] ?? {});
+  assert.equal(unread(), 3 * data.length);
+  stream.resume();
+  await eventually("the memory is free", () => unread() === 0);
 });
 
 test("a closing host replies to accepted calls, and reports which calls it did not accept", async (t) => {

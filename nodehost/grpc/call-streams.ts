@@ -139,6 +139,7 @@ class CallStream implements BlockStream {
    * keeps the order.
    */
   #packing: BlockAnswers | undefined;
+  #unsentBytes = 0;
   #open = 0;
   #lastId = 0;
   /**
@@ -357,7 +358,16 @@ class CallStream implements BlockStream {
     const windowCalls = this.#share();
     this.#granted = 2 * this.#open > windowCalls ? Math.max(this.#granted, windowCalls) : windowCalls;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks };
-    this.#isFull = !this.#duplex.write(this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply);
+    const message = this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply;
+    const bytes = answers.reduce((sum, answer) => sum + sizeOf(answer), 0);
+    this.#countUnsent(bytes);
+    this.#isFull = !this.#duplex.write(message, () => this.#countUnsent(-bytes));
+  }
+
+  /** The duplex buffers 16 messages of any size, so they must count until they have left this process. */
+  #countUnsent(bytes: number): void {
+    this.#unsentBytes += bytes;
+    this.#memory.setAnswer(this.#unsentBytes);
   }
 
   #endIfEmpty(): void {

@@ -93,7 +93,7 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     calls: (stream: Parameters<CallStreams["serve"]>[0]) => streams.serve(stream),
   });
   const address = await bindServer(server, options.address, guard);
-  limits.limitIdle(server);
+  limits.limitConnections(server);
   const close = async (): Promise<void> => {
     await streams.close();
     await closeServer(server);

@@ -61,7 +61,7 @@ async function start(t: TestContext, idleMax?: number) {
       error ? fail(error) : done(bound),
     );
   });
-  limits.limitIdle(server);
+  limits.limitConnections(server);
   t.after(() => server.forceShutdown());
   const open = (options: ClientOptions = {}): Client => {
     const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), options);
@@ -220,4 +220,11 @@ test("with too many idle connections, the one that has been idle longest is clos
   const latest = await openIdle();
   await once(unused, "close");
   assert.deepEqual([used.closed, latest.closed], [false, false]);
+});
+
+test("a server lets a client send megabytes without waiting, on a stream and on the connection", async (t) => {
+  const session = openBadly(t, (await start(t)).address);
+  await statusOfRefusal(send(session, read.path, Buffer.alloc(0)));
+  assert.equal(session.remoteSettings.initialWindowSize, 8 * MIB);
+  assert.ok(Number(session.state.remoteWindowSize) > 7 * MIB);
 });

@@ -67,11 +67,13 @@ export class CallLimits {
     return { ...guarded, "grpc.max_connection_idle_ms": IDLE_MS, interceptors };
   }
 
-  /** Limits the number of idle connections of a server that is bound. */
-  limitIdle(server: Server): void {
+  /** Sets the window of each connection of a server that is bound, and limits the number of idle connections. */
+  limitConnections(server: Server): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {
       http2Server.on("session", (session) => {
+        session.settings({ initialWindowSize: LIMITS.flowWindowBytes });
+        session.setLocalWindowSize(LIMITS.flowWindowBytes);
         session.once("close", () => {
           this.#idle.delete(session);
           this.#openCalls.delete(session);
