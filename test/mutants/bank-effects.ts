@@ -155,6 +155,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "lease-not-renewed",
+    faults: "transfer",
     file: "nodehost/objects/effects/runner.ts",
     find: "const beats = !isRunner && ",
     replace: "const beats = false && ",

@@ -40,8 +40,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "refused-object-expires",
     file: "nodehost/objects/run/gate.ts",
-    find: '!stops("tooNew", work)) return undefined;\n  const what',
-    replace: 'work === "expiry") return undefined;\n  const what',
+    find: '"waits",   "runs"]),\n  effect:',
+    replace: '"runs", "runs"]),\n  effect:',
     invariant: "an expiry deletes work that waits for its version",
   },
   {

@@ -28,6 +28,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-message-numbers",
+    faults: "split,fullHeap,crash",
     file: CHILD,
     find: CHILD_HEAD,
     replace: `${CHILD_HEAD} received: new Map(),`,
