@@ -152,7 +152,7 @@ test("the old build serves all objects that the new one has not changed, and the
   for (const key of ["k2", "other"]) await shards.call(key, "put", [{ name: "Cy" }]);
   await assert.rejects(
     shards.call("k0", "put", [{}]),
-    /version 2 wrote user "k0", and this host has version 1: deploy version 2 again, release this code as version 3/,
+    /version 2 wrote user "k0", and this host has version 1: deploy version 2 again, or release this code as version 3/,
   );
   await shards.world.run(2_000);
   assert.deepEqual((await shards.operate(1, "status", undefined)).newer, { user: 3 });
