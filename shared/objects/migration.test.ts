@@ -31,3 +31,17 @@ test("steps that could not run are refused, and so is one that returns nothing",
   for (const step of [() => {}, async () => 1])
     assert.throws(() => collection({ migrate: { 2: step, 3: () => 1 } }).migrate?.(0, 1, 1), /step 2 .* synchronous/);
 });
+
+test("one function for all versions keeps its types, and is stored as it is", () => {
+  const narrowed = (old: number, from: 1 | 2, key: number): string => `${old} ${from} ${key}`;
+  const rows = collection({ migrate: narrowed });
+  assert.equal(rows.migrate, narrowed);
+  assert.equal(rows.migrate?.(5, 1, 7).toUpperCase(), "5 1 7");
+  const { migrate } = defineObject("a", {
+    ...BASE,
+    migrate(old, from, { key }) {
+      return [old.name, from.toFixed(), key.trim()];
+    },
+  });
+  assert.deepEqual(migrate?.({ name: "n" }, 1, { key: "k" }), ["n", "1", "k"]);
+});

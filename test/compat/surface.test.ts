@@ -70,6 +70,12 @@ const MORE_OPTIONAL = [
   /^(Watch|Follow)Result\.error: (Error is removed|may also be Error & \{ readonly code\?: [^;]*; \})$/,
 ];
 
+/** `migrate` may also be an object with steps. shared/objects/migration.test.ts compiles the functions of 0.4. */
+const MIGRATE_STEPS = [
+  /^collection\(options\)\.migrate: one of property and method became the other$/,
+  /^defineObject\(definition\): Omit<Hooks<.*\{ migrate\?\(state: any, from: number, .* is removed$/,
+];
+
 /** All other differences above came with 0.3 or before. Against later records they would hide a new break. */
 const BEFORE_03 = ["7bd38e7", "d0943532"];
 
@@ -89,7 +95,9 @@ test("everything that a released version offered still exists", async () => {
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
     const breaks = differences
-      .filter((line) => ![...WIDER_BY_PARAMETER, ...MORE_OPTIONAL].some((pattern) => pattern.test(line)))
+      .filter(
+        (line) => ![...WIDER_BY_PARAMETER, ...MORE_OPTIONAL, ...MIGRATE_STEPS].some((pattern) => pattern.test(line)),
+      )
       .filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
     assert.deepEqual(breaks, [], `since ${release}`);
   }
