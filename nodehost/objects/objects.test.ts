@@ -134,8 +134,9 @@ test("a shard with too many unconfirmed answers is busy until they expire", asyn
     await job.stored();
   };
   await assert.rejects(fill(), busy);
-  await objects.advance(120_000);
+  await objects.advance(20_000);
   await assert.rejects(job.stored(), busy);
+  await objects.advance(100_000);
   assert.equal(await job.same(), "open");
 });
 
