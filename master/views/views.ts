@@ -19,7 +19,6 @@ import {
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
-import { networkNotes } from "./network-notes.js";
 import { protectionOf } from "./protection.js";
 import { liveShardCount, type ShardCounts, stallLines } from "./shard-views.js";
 
@@ -47,9 +46,6 @@ export function statusOf(master: Master, version: string, { leading, counts, why
   const { lineage, configChangeIndex } = master.store.info();
   const { leaderId, term } = master.store.leadership();
   const db = master.store.view();
-  const reports = [...(leading?.view.image.reports() ?? [])].filter(
-    ({ hostId }) => leading?.view.detector.hosts.get(hostId)?.fresh,
-  );
   return {
     deploymentId,
     version,
@@ -67,7 +63,6 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     shardsUnavailable: counts?.unavailable ?? 0,
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     heapNotes: leading === undefined ? [] : heapNotes(leading.view, leading.plan),
-    networkNotes: networkNotes(reports, master.options.rttMs),
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
     featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),

@@ -52,8 +52,7 @@ export class Peer implements ConnectionOwner {
   #unackedSince: TimeMs = 0;
   /** Time at which an empty frame was sent to measure the round trip; 0 if none is on its way. */
   #probedMs: TimeMs = 0;
-  /** The last 15 round trips. Their median counts, because one lost packet or one pause says nothing of the line. */
-  #roundTripsMs: TimeMs[] = [];
+  #roundTripMs: TimeMs | undefined;
 
   constructor(core: TransportCore, target: Target) {
     this.#core = core;
@@ -119,7 +118,7 @@ export class Peer implements ConnectionOwner {
       if (this.#unackedSince === 0) this.#unackedSince = this.#probedMs;
       connection.write(singleFrame(FrameKind.Messages, durableSequence(), env.crc32));
     }
-    return [...this.#roundTripsMs].sort((a, b) => a - b)[(this.#roundTripsMs.length - 1) >> 1];
+    return this.#roundTripMs;
   }
 
   /** Sends the batch. The transport reads `now` and `durableSequence` once for all peers. */
@@ -172,7 +171,7 @@ export class Peer implements ConnectionOwner {
     this.#backlogBytes = 0;
     this.#unackedSince = 0;
     this.#probedMs = 0;
-    this.#roundTripsMs = [];
+    this.#roundTripMs = undefined;
     try {
       this.#connection = dial(core, address, Lane.Messages, this);
     } catch (error) {
@@ -230,8 +229,7 @@ export class Peer implements ConnectionOwner {
     // Ignore other kinds: later versions of the protocol may send them.
     if (kind !== FrameKind.Ack) return;
     this.#unackedSince = 0;
-    if (this.#probedMs > 0)
-      this.#roundTripsMs = [...this.#roundTripsMs.slice(-14), this.#core.env.now() - this.#probedMs];
+    if (this.#probedMs > 0) this.#roundTripMs = this.#core.env.now() - this.#probedMs;
     this.#probedMs = 0;
   }
 

@@ -135,8 +135,8 @@ export interface Transport {
    */
   peerAt?(target: Target): Hello | undefined;
   /**
-   * Median of the last measured times from a message to its acknowledgement, while a connection is open. Each call starts
-   * the next measurement. Undefined before the first result.
+   * Last measured time from a message to its acknowledgement, while a connection is open. Each call starts the next
+   * measurement. Undefined before the first result.
    */
   roundTripMs?(target: Target): TimeMs | undefined;
   /** Sends the buffered messages, with one Buffer per peer. Called at the end of each turn. */

@@ -6,9 +6,6 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { Call } from "../common/call.js";
 
 const PIECE_MS = 60_000;
-/** Each piece costs a round trip, so pieces double up to this size while they are answered quickly. */
-const PIECE_BYTES_MAX = 8 * LIMITS.backupPieceBytes;
-const QUICK_MS = 1_000;
 
 export interface Upload {
   readonly apiAddress: string;
@@ -26,15 +23,12 @@ export async function upload(
   const { shardId } = description;
   if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);
   const host = new ExportClient(apiAddress, access);
-  let piece = new Uint8Array(LIMITS.backupPieceBytes);
+  const piece = new Uint8Array(LIMITS.backupPieceBytes);
   let offset = 0;
   let filled = 0;
   const flush = async (text: string): Promise<void> => {
     const data = piece.subarray(0, filled);
-    const beganMs = performance.now();
     await host.upload({ shardId, offset, data, description: text }, Math.max(timeoutMs, PIECE_MS));
-    const mayGrow = filled === piece.length && filled < PIECE_BYTES_MAX;
-    if (mayGrow && performance.now() - beganMs < QUICK_MS) piece = new Uint8Array(2 * filled);
     offset += filled;
     filled = 0;
   };

@@ -31,7 +31,7 @@ import type { AttachOptions } from "../../web/gateway/options.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
-import { finders, follower, readingAhead } from "./data-calls.js";
+import { finders, follower } from "./data-calls.js";
 import { callerOfExists, existsFor, isListed } from "./exists.js";
 import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
@@ -40,7 +40,7 @@ import type { ObjectClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
 import { Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
-import { askEach, pagesInTurn, type Successors } from "./successors.js";
+import { askEach, pagesOfEach, type Successors } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -65,10 +65,9 @@ export async function connect(hosts: string | readonly string[], options: Connec
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  const registry = ShardRegistry.create(addresses, new Access({ tls, token }));
+  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
   const client = new KeyspaceClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
   try {
-    await client.startRegistry(addresses);
     await client.ready();
     return client;
   } catch (error) {
@@ -133,11 +132,6 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);
     this.#ids = new CallIds(() => registry.time());
-  }
-
-  /** @internal */
-  async startRegistry(seeds: readonly string[]): Promise<void> {
-    await this.#shards.connectDuring(this.#registry.start({ timeoutMs: this.#timeoutMs }), seeds);
   }
 
   /** Resolves when all shards are known. @internal */
@@ -220,8 +214,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
       const page = await this.#shards.listObjects(listing, limit);
       return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
     };
-    // Keys are short, so any page may widen the window.
-    for await (const keys of pagesInTurn(this.#successors, shardIds, read, () => true)) yield* keys;
+    for await (const keys of pagesOfEach(this.#successors, shardIds, read)) yield* keys;
   }
 
   find<
@@ -254,7 +247,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     const caller = callerIn(options);
     const shardOf = (of: string) => this.#shardOf(of);
     const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
-    const transport = readingAhead(follower(route, shardOf));
+    const transport = follower(route, shardOf);
     const rows = followIn(transport, followed, positionOf(options, ["caller"]), { hasEnded: () => this.#isClosed });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }

@@ -4,7 +4,6 @@
  */
 import { hasReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
-import { PageWindow } from "./page-window.js";
 
 /**
  * Takes the error of a request to a shard. If the shard was split, resolves to those that have its slots now, in the
@@ -59,34 +58,5 @@ export async function* pagesOfEach<Page, Position>(
       yield paged.page;
       from = paged.next;
     } while (from !== undefined);
-  }
-}
-
-/**
- * Like `pagesOfEach` for reads, of which several are under way at once. The shards take turns, so the order of the pages
- * does not depend on the network.
- */
-export async function* pagesInTurn<Page, Position>(
-  successors: Successors,
-  shardIds: readonly ShardId[],
-  read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
-  isFull: (page: Page) => boolean,
-): AsyncGenerator<Page> {
-  type Turn = { shardId: ShardId; from?: Position | undefined; paged?: Promise<Paged<Page, Position>> };
-  const window = new PageWindow();
-  const turns: Turn[] = shardIds.map((shardId) => ({ shardId }));
-  const begin = (turn: Turn) =>
-    (turn.paged ??= window.measure(read(turn.shardId, turn.from), ({ page }) => Number(isFull(page))));
-  for (let turn = turns[0]; turn !== undefined; turn = turns[0]) {
-    // An error is thrown in its turn.
-    for (const ahead of turns.slice(0, window.size)) begin(ahead).catch(() => {});
-    turns.shift();
-    const { shardId, from } = turn;
-    const paged = await begin(turn).catch(async (error: unknown) => {
-      turns.unshift(...(await successors(shardId, error)).map((child) => ({ shardId: child, from })));
-    });
-    if (paged === undefined) continue;
-    if (paged.next !== undefined) turns.push({ shardId, from: paged.next });
-    yield paged.page;
   }
 }

@@ -7,7 +7,7 @@ import { collection, defineObject, type ObjectDefinition } from "../../../nodeho
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { isOpError, OpError } from "../../errors.js";
+import { isOpError } from "../../errors.js";
 import type { ObjectRecord, Operate } from "../../objects/operations.js";
 import { Fingerprints } from "./fingerprints.js";
 import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
@@ -228,30 +228,4 @@ test("fingerprints agree with a Map", () => {
     if (!model.has(name)) model.set(name, [i, -1 - i]);
   }
   assert.equal(table.size, model.size);
-});
-
-test("an import has several pages under way, and its error counts those behind the one that failed", async () => {
-  let failFirst: ((error: unknown) => void) | undefined;
-  const write = (_: number, page: readonly unknown[]) =>
-    new Promise<number>((resolve, reject) => {
-      failFirst ??= reject;
-      if (failFirst === reject) return;
-      failFirst(new OpError("DL_ERR_TIMEOUT", "no answer", { outcome: "unknown" }));
-      setImmediate(resolve, page.length);
-    });
-  const records = Array.from({ length: 300 }, (_, i) => room(`${i}`));
-  const target = { shardOf: async () => 1, write, operate: (async () => undefined) as Operate };
-  await assert.rejects(
-    importRecords(records.values(), target),
-    /record 1: .*46 objects were imported, and perhaps 254 more/,
-  );
-});
-
-test("an export that reads ahead has each row once, whatever the keys and sizes are", async () => {
-  const { load, dump } = open();
-  const keys = [...Array.from({ length: 150 }, (_, i) => (i * i) / 2 - 500), ..."abcdefghijklmnopqrstuvwxyz"];
-  const rows = keys.map((key, i): [number | string, string] => [key, "x".repeat((i * 7_919) % 40_000)]);
-  await load([rowsOf("a", ...rows), room("a")]);
-  const exported = (await dump()).flatMap((record) => record.rows?.map(({ key }) => key) ?? []);
-  assert.deepEqual(exported, keys);
 });

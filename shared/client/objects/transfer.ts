@@ -19,11 +19,10 @@ import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
-import { PageWindow } from "./page-window.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
 import { lossesOf, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
-import { NO_SUCCESSORS, pagesInTurn } from "./successors.js";
+import { NO_SUCCESSORS, pagesOfEach } from "./successors.js";
 import { checkProvenance, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
@@ -79,16 +78,10 @@ export async function* exportShards(
     const next: ExportPosition = records.length > 0 ? { types, after: records.at(-1)?.key } : { types: others };
     return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
   };
-  for await (const { shardId, records } of pagesInTurn(successors, shardIds, read, (page) => isFull(page.records))) {
+  for await (const { shardId, records } of pagesOfEach(successors, shardIds, read)) {
     // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
     for (const record of records) yield* recordsOf(operate, shardId, record);
   }
-}
-
-/** True for a page that has reached at least half of a limit. */
-function isFull(records: readonly EncodedRecord[]): boolean {
-  const bytes = records.reduce((sum, record) => sum + record.state.length + sizeOfParts(record), 0);
-  return 2 * records.length >= PAGE.records || 2 * bytes >= PAGE.bytes;
 }
 
 export function exportShard(
@@ -167,13 +160,8 @@ class Pass {
   #untold = 0;
   #total = 0;
   #imported = 0;
-  /** Number of records in the pages whose outcome is unknown. */
-  #unsure = 0;
-  readonly #window = new PageWindow();
-  /** The pages that are under way, the oldest first. A page that has failed stays. */
-  readonly #sent: Promise<void>[] = [];
-  /** Once an object has occurred twice, pages go one at a time, so that the network does not choose what is kept. */
-  #hasRepeats = false;
+  /** Number of records in the page that is being written. */
+  #writing = 0;
 
   constructor(parts: PassParts) {
     this.#parts = parts;
@@ -194,15 +182,11 @@ class Pass {
       this.#rows.end((what) => this.#objects.has(what));
       this.#timers.end((what) => this.#objects.has(what));
       for (const shardId of this.#pages.keys()) await this.#flush(shardId);
-      await this.#awaitPages(0);
       this.#looksForLosses = false;
       for (const entry of this.#postponed.entries) await this.#add(entry);
       for (const shardId of this.#pages.keys()) await this.#flush(shardId);
-      await this.#awaitPages(0);
     } catch (error) {
-      // The count needs the ends of all pages. Their records come before the one that was just read.
-      const failed = (await Promise.allSettled(this.#sent)).find((end) => end.status === "rejected");
-      throw this.#withCount(failed?.reason ?? error);
+      throw this.#withCount(error);
     } finally {
       if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
     }
@@ -252,9 +236,7 @@ class Pass {
 
   /** `parts` is the checksum of the object's rows and timers. Its lowest bit says whether some came separately. */
   #checkRepeat(what: string, place: string, checksum: number, parts: number): void {
-    const known = this.#objects.add(what, [checksum, parts]);
-    const [earlier = checksum, earlierParts = parts] = known ?? [];
-    this.#hasRepeats ||= known !== undefined;
+    const [earlier = checksum, earlierParts = parts] = this.#objects.add(what, [checksum, parts]) ?? [];
     const hasOtherParts = parts >> 1 !== earlierParts >> 1;
     if (hasOtherParts && ((parts | earlierParts) & 1) === 1) {
       throw invalid(`${what} occurs twice, with different rows or timers before it, expected each object once`);
@@ -311,19 +293,8 @@ class Pass {
   }
 
   async #flush(shardId: ShardId): Promise<void> {
-    const { entries = [] } = this.#pages.get(shardId) ?? {};
+    const { entries: all = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
-    await this.#awaitPages(this.#hasRepeats ? 0 : this.#window.size - 1);
-    const sent = this.#send(shardId, entries);
-    sent.catch(() => {});
-    this.#sent.push(sent);
-  }
-
-  async #awaitPages(left: number): Promise<void> {
-    for (; this.#sent.length > left; this.#sent.shift()) await this.#sent[0];
-  }
-
-  async #send(shardId: ShardId, all: readonly Entry[]): Promise<void> {
     const losses = (await this.#mayHaveLosses(shardId)) ? await lossesOf(this.#parts, shardId, all) : [];
     const entries = all.filter((entry, at) => {
       const loss = losses[at];
@@ -332,10 +303,10 @@ class Pass {
     });
     const [first] = entries;
     if (first === undefined) return;
-    const written = await this.#write(first, entries);
-    this.#imported += written;
+    const before = this.#imported;
+    await this.#write(first, entries);
     const { type, key } = first.record;
-    for (const timers of written > 0 ? first.later : []) {
+    for (const timers of this.#imported > before ? first.later : []) {
       await this.#parts.operate(shardId, "setTimers", { type, key, timers }).catch((error: unknown) => {
         throw reworded(error, `${first.place} is written, but lacks some of its timers`);
       });
@@ -350,17 +321,17 @@ class Pass {
     return true;
   }
 
-  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<number> {
+  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<void> {
     const records = entries.map(({ record }) => record);
-    const { writes, write } = this.#parts;
+    this.#writing = records.length;
     try {
-      const written = writes ? write(shardId, records) : this.#askShard(shardId, records).then(() => 0);
-      return await this.#window.measure(written, () => Number(isFull(records)));
+      if (this.#parts.writes) this.#imported += await this.#parts.write(shardId, records);
+      else await this.#askShard(shardId, records);
     } catch (error) {
-      if (isOpError(error) && error.outcome === "unknown") this.#unsure += records.length;
       const wrong = isInvalid(error) ? await this.#firstRefused(entries) : undefined;
       throw reworded(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
     }
+    this.#writing = 0;
   }
 
   /** A host refuses a page as a whole, at its first wrong record. */
@@ -374,7 +345,8 @@ class Pass {
 
   #withCount(error: unknown): unknown {
     if (!isOpError(error)) return error;
-    const unsure = this.#unsure > 0 ? `, and perhaps ${this.#unsure} more` : "";
+    const { outcome } = error;
+    const unsure = outcome === "unknown" && this.#writing > 0 ? `, and perhaps the ${this.#writing} of this page` : "";
     const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
     return copyError(error, { detail: `${detailOf(error)}; ${count} imported${unsure}`, cause: error });
   }

@@ -262,17 +262,6 @@ export class ShardClient {
     return client;
   }
 
-  /** Connects to the seeds while the registry starts, which saves the first call three round trips. @internal */
-  async connectDuring(starting: Promise<ShardRegistry>, seeds: readonly string[]): Promise<void> {
-    const early = seeds.map((address) => this.host(address));
-    for (const { connection } of early) connection.client.getChannel().getConnectivityState(true);
-    const used = new Set([...(await starting).hosts.values()].map(({ apiAddress }) => apiAddress));
-    for (const host of early.filter(({ address }) => !used.has(address))) {
-      this.#clients.delete(host.address);
-      host.close();
-    }
-  }
-
   /** Closes the connections to all hosts. */
   close(): void {
     this.#isClosed = true;
@@ -293,11 +282,7 @@ export class ShardClient {
 
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
-    if (!isMove) {
-      // Not earlier, because a call stream names its deployment when it opens.
-      for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
-      return;
-    }
+    if (!isMove) return;
     this.#epoch += 1;
     this.#order = new HostOrder();
     this.#disconnect();
