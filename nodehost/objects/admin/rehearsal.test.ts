@@ -195,7 +195,12 @@ test("migrations and each index run on everything, with the versions that wrote 
   );
   assert.match(examples.get("o2")?.error ?? "", /the migrated state\.cents/);
   assert.match(examples.get("o3")?.error ?? "", /the state would have \d+ bytes/);
-  assert.deepEqual(await rehearse(chunks, [Next], { ownersBytes: 1 }), { ...report, passes: 11 });
+  // The order of the rows decides which of the nine warnings are the examples.
+  const comparable = (one: RehearsalReport) => ({ ...one, findings: [summary(one), one.findings.slice(0, 3)] });
+  assert.deepEqual(comparable(await rehearse(chunks, [Next], { ownersBytes: 1 })), {
+    ...comparable(report),
+    passes: 11,
+  });
 });
 
 test("mistakes that no host would notice are warnings, and their remedies end them", async () => {
