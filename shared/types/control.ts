@@ -124,7 +124,7 @@ export interface ShardLoad {
   readonly copiedBytes?: number;
 }
 
-/** What the time and the room for a split depend on, besides the size of the shard. */
+/** The figures of a shard that decide the pause and the room of its split, besides its size. */
 export type SplitLoad = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */

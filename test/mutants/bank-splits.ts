@@ -28,7 +28,8 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-message-numbers",
-    faults: "split,fullHeap,crash",
+    faults: "split,cutOff,crash",
+    tests: ["nodehost/objects/calls/split-calls.test.ts", "nodehost/objects/admin/split.test.ts"],
     file: CHILD,
     find: CHILD_HEAD,
     replace: `${CHILD_HEAD} received: new Map(),`,

@@ -93,7 +93,7 @@ export class SimKeyspace {
     };
   }
 
-  /** Hosts know new ranges as soon as a master does. The simulator of splits (test/hosts) lets them lag. */
+  /** Hosts know new ranges as soon as a master does. The simulator of objects (test/hosts) lets them lag. */
   serve(host: NodeHost): void {
     const has = (shardId: ShardId) => this.#ranges().some((range) => range.shardId === shardId);
     const peers: ObjectPeers = {

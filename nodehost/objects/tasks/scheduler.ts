@@ -219,7 +219,7 @@ export class Scheduler {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
-    // Other code reads all tasks again, so the heaps need not keep this one.
+    // The heaps are rebuilt when another version runs, so they need not keep this task.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (stops("expired", workOf(task))) {
