@@ -28,8 +28,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-message-numbers",
-    faults: "split,cutOff,crash",
-    tests: ["nodehost/objects/calls/split-calls.test.ts", "nodehost/objects/admin/split.test.ts"],
+    tests: ["nodehost/objects/admin/split.test.ts"],
     file: CHILD,
     find: CHILD_HEAD,
     replace: `${CHILD_HEAD} received: new Map(),`,

@@ -14,11 +14,12 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
-import { deliveredEntry, levelEntry, rewindEntry, versionsEntry } from "../state/entry.js";
+import { deliveredEntry, levelEntry, messagesEntry, rewindEntry, versionsEntry } from "../state/entry.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeEntry } from "../state/outcome.js";
 import { freezeEntry, retireEntry } from "../state/split.js";
+import { plainMessage } from "../state/task.js";
 import { SlotCache } from "../table/slot-cache.js";
 
 const NEVER = new AbortController().signal;
@@ -164,6 +165,17 @@ for (const [level, copies] of [
     assert.ok(load.items > 2 * KEYS.length, "objects and index entries count");
   });
 }
+
+test("a message that the parent has taken does not run again when its sender repeats it to a child", async () => {
+  const shards = new SplitShards([boxOf(1)]);
+  const message = plainMessage({ type: "box", key: "a", name: "ring", args: encodeValue(["once"], "arguments") });
+  const entry = messagesEntry(7, [{ ...message, number: 1 }]);
+  await shards.operate(1, "deliver", entry);
+  await shards.split(1);
+  await shards.operate(shards.shardOf("a"), "deliver", entry);
+  await shards.world.run(5_000);
+  assert.deepEqual(await shards.call("a", "rung"), ["once"]);
+});
 
 test("children that get no calls drop the answers that they have inherited, and then rest", async () => {
   const shards = new SplitShards([
