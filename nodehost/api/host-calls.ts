@@ -4,7 +4,7 @@
  */
 import type { BytesInput } from "../../shared/codec/input-bytes.js";
 import type { MetricFamily } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
@@ -74,6 +74,9 @@ import { type ShardStats, shardStats } from "./stats.js";
 import { Uploads } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
 import { cancellable, noLongerThan } from "./waiting.js";
+
+/** Outlasts an election. A backup takes this much longer for each shard that has no quorum. */
+const EXPORT_READ_MS = 3_000;
 
 /** The objects of a host, as the host itself sees them. @internal */
 export interface AttachedObjects extends ObjectCalls {
@@ -612,10 +615,16 @@ export abstract class HostCalls {
     return await pinState(this.parts, this.calls.running(shardId));
   }
 
-  /** Saves a snapshot, and yields its export instead of writing it. @internal */
+  /**
+   * Saves a snapshot with everything acknowledged before the call, and yields its export instead of writing it. A replica
+   * without a quorum exports what it has, because that may be all that is left of its shard. @internal
+   */
   async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
     const replica = this.calls.running(shardId);
     if (!replica.working) throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} does not work`);
+    await completed(this.readIndex(shardId, { timeoutMs: EXPORT_READ_MS })).catch((error: unknown) => {
+      this.parts.env.logger.warn({ shardId, error: errorText(error) }, "a backup may lack the latest writes");
+    });
     yield* streamExport(this.parts, replica);
   }
 

@@ -22,6 +22,8 @@ async function sumOf(client: ObjectClient): Promise<number> {
   return [...(await objectsOf(client)).values()].reduce<number>((sum, r) => sum + Object(r).state.balance, 0);
 }
 
+const REPEATED_IDS = /warning: timers of objects give new effects the ids of those since the backup/;
+
 test("a keyspace that was backed up under load, spoiled and deleted comes back exactly", async (t) => {
   const b = await BackedUp.open(t, { hosts: 3, shards: 3 });
   const main = await b.connect();
@@ -44,7 +46,7 @@ test("a keyspace that was backed up under load, spoiled and deleted comes back e
 
   const nothing = await b.run("restore", "--from", from, "--yes");
   assert.deepEqual([nothing.code, /nothing was restored.*--as/.test(nothing.err)], [1, true]);
-  await b.ok("restore", "--from", from, "--keyspace", "main", "--as", "yesterday");
+  assert.match(await b.ok("restore", "--from", from, "--keyspace", "main", "--as", "yesterday"), REPEATED_IDS);
   const copy = await b.connect("yesterday");
   const restored = await objectsOf(copy);
   for (const [name, record] of still) assert.deepEqual(restored.get(name), record);
@@ -63,7 +65,7 @@ test("a keyspace that was backed up under load, spoiled and deleted comes back e
   const again = await b.run("restore", "--from", from, "--keyspace", "main", "--as", "yesterday");
   assert.deepEqual([again.code, /DL_ERR_KEYSPACE_EXISTS/.test(again.err)], [1, true]);
 
-  await b.ok("keyspace", "promote", "yesterday", "--as", "main", "--yes");
+  assert.match(await b.ok("keyspace", "promote", "yesterday", "--as", "main", "--yes"), REPEATED_IDS);
   await untilDelivered(copy);
   assert.equal(await sumOf(copy), 0, "each payment has arrived once");
   await eventually(

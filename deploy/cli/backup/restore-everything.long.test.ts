@@ -47,6 +47,7 @@ test("rebuilt masters and new hosts with the old names get everything back, with
   assert.equal((await b.run("restore", "--from", from, "--everything")).code, 1, "it needs --yes");
   const { code, out, err } = await b.run("restore", "--from", from, "--everything", "--yes");
   assert.deepEqual([code, /2 shards are restored/.test(out), /waiting for/.test(err)], [0, true, true], out + err);
+  assert.match(out, /warning: timers of objects give new effects the ids of those since the backup/);
   assert.deepEqual(await objectsOf(await b.connect()), expected);
   assert.match((await b.run("restore", "--from", from, "--everything", "--yes")).err, /nothing is lost/);
 
