@@ -766,6 +766,11 @@ export abstract class HostCalls {
   }
 
   /** @internal */
+  get background(): Parts["engine"]["background"] {
+    return this.parts.engine.background;
+  }
+
+  /** @internal */
   get diskRoom(): Parts["engine"]["diskRoom"] {
     return this.parts.engine.diskRoom;
   }

@@ -52,7 +52,7 @@ export async function storeChildren(parts: Parts, objects: SplitObjects, order: 
     throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
   }
   const birth = { parts, order, parent, index: split.sealedIndex };
-  const stream = await replica.rsm.streamSnapshot(new AbortController().signal);
+  const stream = await replica.rsm.streamSnapshot(new AbortController().signal, true);
   async function* whileWanted(): Chunks {
     for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
       const now = objects.splitOf(shardId);

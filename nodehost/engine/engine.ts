@@ -12,6 +12,7 @@ import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
+import { Background } from "../rsm/background.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { AbandonedMachines } from "./abandoned-machines.js";
 import { ApplyWatch } from "./apply-watch.js";
@@ -64,6 +65,7 @@ export class Engine {
   readonly #broken = new Map<ShardId, BrokenReplica>();
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
+  readonly background: Background;
   readonly diskRoom: DiskRoom;
   readonly heapRoom: HeapRoom;
   readonly #wal: WalQueue;
@@ -93,6 +95,7 @@ export class Engine {
     const clients = new ClientDelay(env.now);
     this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
+    this.background = new Background(env);
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueries(logDb);
     const appended = (): void => this.#turns.appended();
@@ -124,6 +127,7 @@ export class Engine {
       handovers: new Handovers(env.logger, env.now),
       hosts: this.hosts,
       leaderless: this.#leaderless,
+      background: this.background,
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
@@ -496,6 +500,7 @@ export class Engine {
     this.#closed = true;
     this.#ticker?.cancel();
     this.heapRoom.stop();
+    this.background.stop();
     this.#turns.stop();
     for (const replica of this.#replicas.values()) replica.stop(error);
     for (const request of [...this.#watched]) request.fail("terminated", error);

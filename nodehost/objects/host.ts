@@ -139,7 +139,7 @@ class HostObjects implements ObjectCalls {
     const peers = new HostPeers(host);
     const unsent = new UnsentRequeues(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
-    this.splits = splitObjects(host, env.timers, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
+    this.splits = splitObjects(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
     this.#application = new Application(this.#env, {
@@ -317,6 +317,7 @@ class HostObjects implements ObjectCalls {
         }
       },
       ...diskPort(host, shardId, machine),
+      giveWay: () => host.background.turn(),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),
       watch: (query, options) => host.watch(shardId, query, options),

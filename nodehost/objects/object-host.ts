@@ -15,6 +15,7 @@ export interface ObjectHost
     | "machineOf"
     | "getShardInfo"
     | "getLeaderId"
+    | "background"
     | "diskRoom"
     | "heapRoom"
     | "requestSnapshot"

@@ -25,6 +25,7 @@ import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import { MachineStream, type Streamed, streamedOf } from "./snapshot-stream.js";
 import type { StateAt } from "./state-checks.js";
+import type { SnapshotSink } from "./state-machine.js";
 import {
   type FoundState,
   type MachineFailure,
@@ -38,7 +39,7 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
-/** Empty for the restore at a replica's start, which is neither retried nor throttled. */
+/** Empty for the restore at a replica's start, which is urgent, and neither retried nor throttled. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
 /** The process lacks descriptors or memory. That says nothing about the data of a machine. */
@@ -179,9 +180,9 @@ export class Rsm implements ReplicaStateMachine {
     if (!this.#restoring) await this.#syncDisk();
   }
 
-  async streamSnapshot(signal: AbortSignal): Promise<SnapshotStream> {
+  async streamSnapshot(signal: AbortSignal, isUrgent = false): Promise<SnapshotStream> {
     this.#refuseIfDown();
-    const machine = streamedOf(this.#options.machine);
+    const machine = streamedOf(this.#options.machine, (sink) => this.#inTurns(sink, isUrgent));
     if (this.#streaming !== undefined || this.#restoring) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot of this replica is already being sent or restored");
     }
@@ -318,7 +319,7 @@ export class Rsm implements ReplicaStateMachine {
     let saved = false;
     const save: SaveCall = (sink, files) => {
       saved = true;
-      return owned.machine.saveSnapshot(prepared, sink, job.signal, files);
+      return owned.machine.saveSnapshot(prepared, this.#inTurns(sink, false), job.signal, files);
     };
     try {
       return await store.create(header, save, job.signal, sessions);
@@ -329,6 +330,12 @@ export class Rsm implements ReplicaStateMachine {
       }
       throw error;
     }
+  }
+
+  /** Not for a machine of kind memory, whose updates wait for the end of its snapshot. */
+  #inTurns(sink: SnapshotSink, isUrgent: boolean): SnapshotSink {
+    const { background } = this.#options;
+    return { write: (bytes) => sink.write(bytes).then(() => background?.turn(isUrgent)) };
   }
 
   async #syncDisk(): Promise<void> {
@@ -409,13 +416,15 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<void> {
-    const { machine: owned, store } = this.#options;
+    const { machine: owned, store, background } = this.#options;
     let sessions: Uint8Array = new Uint8Array(0);
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
     };
     const stored = store.load(meta, onSessions);
-    const source = new GuardedSource(pace?.paced(stored) ?? stored);
+    const blocks = pace?.paced(stored) ?? stored;
+    const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
+    const source = new GuardedSource(background?.inPieces(blocks, pieceBytes, pace === undefined) ?? blocks);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);

@@ -11,19 +11,21 @@ import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
-import type { OnDiskStateMachine } from "./state-machine.js";
+import type { OnDiskStateMachine, SnapshotSink } from "./state-machine.js";
 import type { Machine, SnapshotStream } from "./types.js";
 
 export type Streamed = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
 
 /** Throws DL_ERR_INVALID_OPERATION for a machine that cannot keep an old state while it is updated. */
-export function streamedOf({ kind, machine }: Machine): Streamed {
-  if (kind === "onDisk") return machine;
+export function streamedOf({ kind, machine }: Machine, paced: (sink: SnapshotSink) => SnapshotSink): Streamed {
   if (kind === "memory") throw new OpError("DL_ERR_INVALID_OPERATION", "machines of kind memory are not streamed");
   const addFile = () => Promise.reject(new OpError("DL_ERR_INVALID_OPERATION", "a streamed snapshot has no files"));
   return {
     prepareSnapshot: () => machine.prepareSnapshot(),
-    saveSnapshot: (prepared, sink, signal) => machine.saveSnapshot(prepared, sink, signal, { addFile }),
+    saveSnapshot: (prepared, sink, signal) =>
+      kind === "onDisk"
+        ? machine.saveSnapshot(prepared, paced(sink), signal)
+        : machine.saveSnapshot(prepared, paced(sink), signal, { addFile }),
   };
 }
 

@@ -127,6 +127,8 @@ export interface ConcurrentStateMachine {
   saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal, files: SnapshotFiles): Promise<void>;
   /** Replaces the whole state by the snapshot's. Nothing else runs meanwhile. */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
+  /** The bytes of a snapshot that it restores in about a millisecond. Default: it gets whole blocks. @internal */
+  readonly pieceBytes?: number;
   /** Last call, once: releases all resources. */
   close(): void | Promise<void>;
   /** As in StateMachine. */
@@ -174,6 +176,8 @@ export interface OnDiskStateMachine {
   getHash?(): string | Promise<string>;
   /** As in StateMachine. */
   readonly lost?: Promise<void>;
+  /** As in ConcurrentStateMachine. @internal */
+  readonly pieceBytes?: number;
   /** Called before `open`, so that Drumline's own machines can log a long start. @internal */
   useHostEnv?(env: Pick<Env, "logger" | "now">): void;
 }

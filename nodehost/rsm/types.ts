@@ -13,6 +13,7 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
+import type { Background } from "./background.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
@@ -62,6 +63,8 @@ export interface RsmOptions {
   readonly store: SnapshotStore;
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
+  /** Gives snapshots their turns on the event loop. Without it they only wait for the disk. */
+  readonly background?: Background | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
   readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
   /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */
@@ -170,9 +173,9 @@ export interface ReplicaStateMachine {
   sync(): Promise<void>;
   /**
    * On-disk machines, and concurrent ones that add no files: streams the state at `applied`, while updates go on.
-   * DL_ERR_SYSTEM_BUSY while another stream is open.
+   * DL_ERR_SYSTEM_BUSY while another stream is open. `isUrgent`: callers wait for the end of the stream.
    */
-  streamSnapshot(signal: AbortSignal): Promise<SnapshotStream>;
+  streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
   /**
    * Replaces the whole state by a stored snapshot; `applied` is then `meta.index`. Drops enqueued entries up to that
    * index. Retries while the disk is full, if `RsmOptions.wait` is given.

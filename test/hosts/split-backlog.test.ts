@@ -1,9 +1,11 @@
 /** The order to freeze, for a shard whose messages wait. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { orderShard, type SplitHost } from "../../nodehost/agent/split-requests.js";
 import { splitObjects } from "../../nodehost/objects/admin/split-orders.js";
 import { defineObject } from "../../nodehost/objects.js";
+import { Background } from "../../nodehost/rsm/index.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { ELSEWHERE, SplitShards } from "../kit/split-shards.js";
 
@@ -19,7 +21,9 @@ const Box = defineObject("box", {
 
 function freeze(shards: SplitShards): Promise<void> {
   const { env, world } = shards;
-  const splits = splitObjects({ machineOf: () => shards.machine() }, env.timers, () => shards.replica().backlog());
+  const splits = splitObjects({ machineOf: () => shards.machine(), background: new Background(env) }, () =>
+    shards.replica().backlog(),
+  );
   const objects = { splits, call: (call: ObjectCall) => shards.replica().calls.call(call, {}) };
   const on = { env, host: { objects } } as unknown as SplitHost;
   return world.until(orderShard(on, 1, { kind: "freeze", replicaId: 1, splitId: 1 }));

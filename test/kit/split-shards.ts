@@ -85,7 +85,7 @@ export async function childOf(
   options: Parameters<typeof childPayload>[1],
 ): Promise<Uint8Array[]> {
   const made: Uint8Array[] = [];
-  for await (const chunk of childPayload(streamOf(chunks), { giveWay: async () => {}, ...options })) made.push(chunk);
+  for await (const chunk of childPayload(streamOf(chunks), options)) made.push(chunk);
   return made;
 }
 

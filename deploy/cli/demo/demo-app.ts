@@ -1,5 +1,4 @@
 /** The app of the demo's hosts: `kv`, whose updates never return once the process has got SIGUSR2. */
-import { setImmediate as yieldToLoop } from "node:timers/promises";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, ConcurrentStateMachine } from "../../../nodehost/index.js";
 import { assert } from "../../../shared/assert.js";
@@ -8,7 +7,7 @@ const illness = new AbortController();
 process.on("SIGUSR2", () => illness.abort());
 
 async function create(shardId: number, replicaId: number): Promise<ConcurrentStateMachine> {
-  const kv = kvApp({ giveWay: yieldToLoop });
+  const kv = kvApp();
   assert(kv.kind === "concurrent", "kv keeps its pairs in memory");
   const machine = await kv.create(shardId, replicaId);
   const update = machine.update.bind(machine);

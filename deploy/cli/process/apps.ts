@@ -2,7 +2,6 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, parse, resolve } from "node:path";
-import { setImmediate as yieldToLoop } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App, OnDiskStateMachineFactory } from "../../../nodehost/index.js";
@@ -20,7 +19,7 @@ const APP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
-  const builtin = new Map(builtinApps({ giveWay: yieldToLoop }).map((app) => [app.name, app]));
+  const builtin = new Map(builtinApps().map((app) => [app.name, app]));
   const apps = new Map<string, App>();
   // A module may be listed in the configuration file and given as a flag, too.
   for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {

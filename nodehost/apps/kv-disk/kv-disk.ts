@@ -28,6 +28,8 @@ export function kvDiskApp(options: KvOptions = {}): App {
 }
 
 export class KvDisk implements OnDiskStateMachine {
+  /** @internal */
+  readonly pieceBytes = FEED_BYTES;
   readonly #directory: string;
   readonly #options: KvOptions;
   #env: Pick<Env, "logger" | "now"> | undefined;

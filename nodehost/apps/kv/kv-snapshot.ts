@@ -12,7 +12,7 @@ const MAGIC = 0x3153564b;
 const PAIR_HEADER_BYTES = 6;
 /** Maximum number of steps between two awaits, which takes well below 10 ms. */
 export const KV_SLICE_STEPS = 1024;
-const SLICE_BYTES = 64 * 1024;
+export const KV_SLICE_BYTES = 64 * 1024;
 /**
  * Awaiting a sink that only fills a buffer does not yield to the event loop, so `giveWay` is called after this many
  * slices.
@@ -67,7 +67,7 @@ export async function writeKvSnapshot(view: KvSnapshotView, sink: SnapshotSink, 
 /** A reused buffer between the pairs and the sink. */
 class Slice {
   readonly #sink: SnapshotSink;
-  readonly #bytes = Buffer.alloc(SLICE_BYTES + PAIR_HEADER_BYTES);
+  readonly #bytes = Buffer.alloc(KV_SLICE_BYTES + PAIR_HEADER_BYTES);
   #length = 0;
 
   constructor(sink: SnapshotSink) {
@@ -75,7 +75,7 @@ class Slice {
   }
 
   get full(): boolean {
-    return this.#length >= SLICE_BYTES;
+    return this.#length >= KV_SLICE_BYTES;
   }
 
   /** There is always space for one header. */
@@ -100,9 +100,9 @@ class Slice {
 
   async #long(text: string): Promise<void> {
     await this.flush();
-    for (let at = 0; at < text.length; at += SLICE_BYTES) {
-      this.#length = this.#bytes.write(text.slice(at, at + SLICE_BYTES), 0, "latin1");
-      if (at + SLICE_BYTES < text.length) await this.flush();
+    for (let at = 0; at < text.length; at += KV_SLICE_BYTES) {
+      this.#length = this.#bytes.write(text.slice(at, at + KV_SLICE_BYTES), 0, "latin1");
+      if (at + KV_SLICE_BYTES < text.length) await this.flush();
     }
   }
 }
@@ -115,9 +115,9 @@ export async function readKvSnapshot(
 ): Promise<void> {
   const decoder = new KvSnapshotDecoder((key, value) => store.set(key, value.toString("latin1"), value));
   for await (const chunk of source) {
-    for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
+    for (let at = 0; at < chunk.length; at += KV_SLICE_BYTES) {
       options.signal.throwIfAborted();
-      decoder.feed(chunk.subarray(at, at + SLICE_BYTES));
+      decoder.feed(chunk.subarray(at, at + KV_SLICE_BYTES));
       await options.giveWay?.();
     }
   }

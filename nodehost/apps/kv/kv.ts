@@ -9,7 +9,7 @@ import { HEAP_BYTES, ONLY_DELETES } from "../../../shared/types/heap.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import { decodeKvCommand } from "./kv-codec.js";
 import { answerKvQuery, applyKvCommand, kvCharacters } from "./kv-commands.js";
-import { readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
+import { KV_SLICE_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvView } from "./kv-store.js";
 
 /** Options of the machines of kv and kv-disk. */
@@ -24,6 +24,8 @@ export function kvApp(options: KvOptions = {}): App {
 }
 
 export class KvMachine implements ConcurrentStateMachine {
+  /** @internal */
+  readonly pieceBytes = KV_SLICE_BYTES;
   readonly #options: KvOptions;
   #store = new KvStore();
 

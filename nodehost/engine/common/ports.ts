@@ -5,6 +5,7 @@ import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
+import type { Background } from "../../rsm/background.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
 import type { Transport } from "../../transport/port.js";
@@ -90,6 +91,7 @@ export interface ReplicaPorts {
   readonly rttMs: number;
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
+  readonly background: Background;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;

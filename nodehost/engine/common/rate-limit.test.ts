@@ -1,4 +1,4 @@
-/** Chunks pass at the configured rate, and more slowly while the host is busy. */
+/** Chunks pass at the configured rate, and more slowly while clients are delayed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -7,8 +7,8 @@ import { RateLimit } from "./rate-limit.js";
 
 const CHUNK = new Uint8Array(1_000);
 
-/** Times at which the chunks passed, on a host whose event loop needs `turnMs` per round. */
-async function passed(bytesPerSecond: number, turnMs: number, delayMs = 0): Promise<number[]> {
+/** Times at which the chunks passed. */
+async function passed(bytesPerSecond: number, delayMs = 0): Promise<number[]> {
   let nowMs = 0;
   const after = (forMs: number, call: () => void): TimerHandle => {
     queueMicrotask(() => {
@@ -17,7 +17,7 @@ async function passed(bytesPerSecond: number, turnMs: number, delayMs = 0): Prom
     });
     return { cancel: () => {} };
   };
-  const timers = { after, soon: (call: () => void) => after(turnMs, call), every: after };
+  const timers = { after, soon: (call: () => void) => after(0, call), every: after };
   const limit = new RateLimit({ now: () => nowMs, timers }, bytesPerSecond, { copied: () => delayMs });
   async function* chunks() {
     for (let i = 0; i < 4; i++) yield CHUNK;
@@ -28,17 +28,12 @@ async function passed(bytesPerSecond: number, turnMs: number, delayMs = 0): Prom
 }
 
 test("an idle host passes chunks at the configured rate", async () => {
-  assert.deepEqual(await passed(100_000, 0), [0, 10, 20, 30]);
-  assert.deepEqual(await passed(0, 0), [0, 0, 0, 0]);
-});
-
-test("a busy host does other work for twice the time that a chunk waited for its turn", async () => {
-  assert.deepEqual(await passed(0, 5), [5, 20, 35, 50]);
-  assert.deepEqual(await passed(100_000, 1), [1, 13, 25, 37], "beside the rate");
+  assert.deepEqual(await passed(100_000), [0, 10, 20, 30]);
+  assert.deepEqual(await passed(0), [0, 0, 0, 0]);
 });
 
 test("delayed clients slow a copy down, to an eighth of its rate at most", async () => {
   const delayMs = LIMITS.snapshotChunkBytes / CHUNK.length;
-  assert.deepEqual(await passed(100_000, 0, delayMs), [0, 14, 28, 42]);
-  assert.deepEqual(await passed(100_000, 0, 1_000 * delayMs), [0, 80, 160, 240]);
+  assert.deepEqual(await passed(100_000, delayMs), [0, 14, 28, 42]);
+  assert.deepEqual(await passed(100_000, 1_000 * delayMs), [0, 80, 160, 240]);
 });

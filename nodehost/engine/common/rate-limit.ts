@@ -7,16 +7,14 @@ import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
-/** Pause after each chunk, as a multiple of the duration of one event loop round. */
-const REST = 2;
 /** Pause after a whole chunk, as a multiple of the delay of clients. */
 const DELAY_REST = 4;
 /** Delayed clients slow a copy down by this factor at most, because a shard that lacks a replica is at risk. */
 const SLOWDOWN_MAX = 8;
 
 /**
- * All streams of one direction share the limit. It is a fixed rate, and a busy host slows down further: the longer a
- * round of its event loop takes, and the more its clients are delayed, the longer the next chunk waits.
+ * All streams of one direction share the limit. It is a fixed rate, and the more the clients of the host are delayed, the
+ * longer the next chunk waits. That protects disk and network; `Background` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;
@@ -26,7 +24,7 @@ export class RateLimit {
   /** Time at which the bytes that have passed are within the rate again. */
   #freeAtMs = 0;
 
-  /** `bytesPerSecond` 0: only the load of the host limits the speed. */
+  /** `bytesPerSecond` 0: only the delay of clients limits the speed. */
   constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number, clients: Pick<ClientDelay, "copied">) {
     this.#env = env;
     this.#clients = clients;
@@ -52,17 +50,9 @@ export class RateLimit {
   async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       await this.take(chunk.length);
-      await this.#yieldToLoop(chunk.length);
+      this.#freeAtMs = Math.max(this.#freeAtMs, this.#env.now()) + this.#pauseForClients(chunk.length);
       yield chunk;
     }
-  }
-
-  async #yieldToLoop(bytes: number): Promise<void> {
-    const { now, timers } = this.#env;
-    const beganMs = now();
-    await new Promise<void>((resolve) => timers.soon(resolve));
-    const nowMs = now();
-    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + Math.max(REST * (nowMs - beganMs), this.#pauseForClients(bytes));
   }
 
   #pauseForClients(bytes: number): number {

@@ -111,8 +111,8 @@ type Action<Argument, Result> =
   | { readonly answer: Run<Argument, ObjectAnswer> }
   | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
 
-/** `work` is the row of the operation in the gate. */
-type Handler<Argument, Result> = { readonly work: Work } & Action<Argument, Result>;
+/** `work` is the row of the operation in the gate. `isBackground`: it gives way to calls. */
+type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: true } & Action<Argument, Result>;
 
 /** The gRPC service answers `caller`, because only it knows the caller. `inside` is a call of an object. */
 type Handled = Exclude<OperationName, "caller" | "inside">;
@@ -154,8 +154,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     work: "objectOperation",
     run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs),
   },
-  export: { work: "shardOperation", run: (page, { machine }) => pageOf(machine, page) },
-  rows: { work: "objectOperation", run: (page, { machine }) => exportedRows(machine, { ...page }) },
+  export: { work: "shardOperation", isBackground: true, run: (page, { machine }) => pageOf(machine, page) },
+  rows: { work: "objectOperation", isBackground: true, run: (page, { machine }) => exportedRows(machine, { ...page }) },
   timers: {
     work: "objectOperation",
     run: ({ type, key, after, withStamps }, { machine }) =>
@@ -221,6 +221,7 @@ export async function runOperation(parts: Operated, call: ObjectCall, options: C
   const request = { ...parts, machine: replica.machine, call, options };
   if ("answer" in handler) return await handler.answer(argument, request);
   await replica.readPoint(options);
+  if (handler.isBackground) await replica.giveWay?.();
   replica.checkReadable();
   if (spec.level !== undefined) await demandLevel(replica, options, spec.level);
   checkStillRuns(handler.work, replica.machine);

@@ -2,7 +2,6 @@
  * What the masters need of a replica for a split: its orders, and its reports. Each order runs after a read point, and
  * proposes nothing if the shard has obeyed already, so masters may poll.
  */
-import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
 import { SPLIT_PHASES } from "../../../shared/types/control.js";
@@ -54,11 +53,10 @@ function refusal(what: string): OpError {
 
 /** Lets the host report the splits of its object shards to the masters, and make their children. */
 export function splitObjects(
-  host: Pick<HostCalls, "machineOf">,
-  timers: Timers,
+  host: Pick<HostCalls, "machineOf" | "background">,
   backlogOf: (shardId: ShardId) => string | undefined,
 ): NonNullable<AttachedObjects["splits"]> {
-  const giveWay = (): Promise<void> => new Promise((resolve) => timers.soon(resolve));
+  const giveWay = (): Promise<void> | undefined => host.background.turn(true);
   return {
     backlogOf,
     splitOf(shardId) {

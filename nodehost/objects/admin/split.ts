@@ -8,7 +8,6 @@
  * Invariants: the result does not depend on the replica, or on the entries that it has applied since the seal. Memory
  * holds one chunk, and one bit for each collection and incarnation of the sibling.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
@@ -32,7 +31,7 @@ import { ChildRows } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** Input that is worked through between two turns of the event loop. */
+/** Input that is worked through in about a millisecond. */
 const SLICE_BYTES = 64 * 1024;
 
 export interface ChildOptions {
@@ -40,8 +39,8 @@ export interface ChildOptions {
   readonly firstSlot: number;
   /** Included. */
   readonly lastSlot: number;
-  /** Resolves after one turn of the event loop. For simulators. */
-  readonly giveWay?: () => Promise<void>;
+  /** Resolves when the next slice may be worked through. */
+  readonly giveWay?: () => Promise<void> | undefined;
 }
 
 /**
@@ -49,7 +48,6 @@ export interface ChildOptions {
  * DL_ERR_INVALID_OPERATION before the first byte unless the parent is sealed under that id, and MalformedError.
  */
 export async function* childPayload(payload: Chunks, options: ChildOptions): Chunks {
-  const { giveWay = nextTurn } = options;
   const child = new ChildSnapshot(options);
   const frames = new SnapshotFrames(child);
   let unpaused = 0;
@@ -62,7 +60,7 @@ export async function* childPayload(payload: Chunks, options: ChildOptions): Chu
       unpaused = 0;
       const bytes = child.take();
       if (bytes.length > 0) yield bytes;
-      await giveWay();
+      await options.giveWay?.();
     }
   }
   frames.end();

@@ -55,6 +55,7 @@ import { isPaused, shardStateOf } from "./shard-state.js";
 import {
   type MachineOptions,
   type MachineView,
+  PIECE_BYTES,
   readRow,
   readSnapshot,
   type SmallParts,
@@ -128,6 +129,7 @@ const WORK_HEAP_BYTES = 300;
 /** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {
   readonly [HOLDS_OBJECTS] = true;
+  readonly pieceBytes = PIECE_BYTES;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
@@ -571,7 +573,7 @@ export abstract class ShardMachine {
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
     const view = prepared as MachineView;
     try {
-      await writeSnapshot(view, sink, { signal, giveWay: this.#options.giveWay });
+      await writeSnapshot(view, sink, signal);
     } finally {
       view.objects.close();
       view.rows.close();

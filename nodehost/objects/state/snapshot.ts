@@ -40,7 +40,8 @@ import { bytesOfRow, type Stored, writeObject } from "./stored-object.js";
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
-const CHUNK_BYTES = 64 * 1024;
+/** Small objects of this size together are written or read in less than a millisecond. */
+export const PIECE_BYTES = 16 * 1024;
 
 /** The parts after the head, in their order. */
 export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
@@ -83,24 +84,20 @@ export interface MachineOptions {
   readonly giveWay: () => Promise<void>;
 }
 
-export async function writeSnapshot(
-  view: MachineView,
-  sink: SnapshotSink,
-  { signal, giveWay }: MachineOptions & { readonly signal: AbortSignal },
-): Promise<void> {
+/** The sink of a host gives way to calls after each write. */
+export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
     signal.throwIfAborted();
     await sink.write(w.take());
     w.cut(0);
-    await giveWay();
   };
   const frames = async <T>(items: Iterable<T>, write: (w: ValueWriter, item: T) => unknown): Promise<void> => {
     for (const item of items) {
       const start = w.beginFrame();
       write(w, item);
       w.endFrame(start);
-      if (w.length >= CHUNK_BYTES) await flush();
+      if (w.length >= PIECE_BYTES) await flush();
     }
   };
   await frames([view], writeHead);
