@@ -1,7 +1,7 @@
 /** The Node systems that can be measured, and the commands that start their processes. */
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { oldBuild } from "../compat/old-build.js";
@@ -35,6 +35,15 @@ export async function releasedProgram(): Promise<Program> {
   cpSync(path.join(ROOT, "dist", "test", "bench"), benchmark, { recursive: true });
   const script = path.join(benchmark, "ours", "process.js");
   return { name: RELEASED, command: process.execPath, args: [script], env: ENVIRONMENT };
+}
+
+export function isRelease(build: string): boolean {
+  return existsSync(path.join(ROOT, "test", "compat", build, "package.tgz"));
+}
+
+/** The folder of a built checkout, or of the package of a release that is named by its commit. */
+export async function homeOf(build: string): Promise<string> {
+  return isRelease(build) ? (await oldBuild(build)).home : path.resolve(build);
 }
 
 /** Each process writes a CPU profile to this directory when it ends. */

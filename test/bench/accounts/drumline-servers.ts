@@ -12,7 +12,9 @@ import type { Defer, Servers, System } from "./servers.js";
 const DEFAULT_DOWN_AFTER_MS = 300_000;
 const PATIENT = { timeoutMs: HANG_MS };
 
-const application = (home: string): string => `import { defineObject } from "${exportOf(home, "drumline/objects")}";
+export const application = (
+  home: string,
+): string => `import { defineObject } from "${exportOf(home, "drumline/objects")}";
 
 export const Account = defineObject("account", {
   initial: () => ({ balance: 0 }),

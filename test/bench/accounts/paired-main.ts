@@ -1,10 +1,9 @@
 /** `npm run bench -- paired`: the rows of the accounts on this build and on another one, in short turns. */
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { command, positive, read } from "../../command.js";
-import { oldBuild } from "../../compat/old-build.js";
-import { commit, ROOT } from "../programs.js";
+import { commit, homeOf, isRelease, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { drumline } from "./drumline-servers.js";
 import { pairedTable, runPaired } from "./paired.js";
@@ -24,8 +23,6 @@ const TURN_MS = 200;
 const STEADY_ROWS = ROWS.filter(({ kills }) => kills !== true);
 const IDS = STEADY_ROWS.map(({ id }) => id);
 const DEFAULT_IDS = ["writes-256", "writes-64", "writes-1", "reads-256", "http"];
-
-const isRelease = (name: string): boolean => existsSync(join(ROOT, "test", "compat", name, "package.tgz"));
 
 function mistake({ against, rows, blocks }: Flags): string | undefined {
   const unknown = rows.find((id) => !IDS.includes(id));
@@ -48,7 +45,7 @@ const flags = read<Flags>(
 );
 const { against } = flags;
 const results = await runPaired({
-  base: drumline(against, isRelease(against) ? (await oldBuild(against)).home : resolve(against), flags.shards),
+  base: drumline(against, await homeOf(against), flags.shards),
   changed: drumline("this build", ROOT, flags.shards),
   rows: STEADY_ROWS.filter(({ id }) => flags.rows.includes(id)),
   repetitions: flags.repeat,
