@@ -79,6 +79,7 @@ const NOT_QUICK = [
   "deploy/cli/process/listen.test.ts",
   "deploy/cli/process/planner-process.test.ts",
   "deploy/cli/process/typescript.test.ts",
+  "deploy/server/going-back.test.ts",
   "deploy/server/open.test.ts",
 ];
 

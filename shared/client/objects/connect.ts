@@ -128,6 +128,10 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     this.#shards = new ShardClient(registry);
     this.#shards.locate = slots.locate;
     this.#shards.isRetired = slots.isRetired;
+    // Pages share watches on the hosts, which would stay on the shards of the former keyspace.
+    slots.onPromotion = () => {
+      for (const attachment of this.#attachments) void attachment.recheck();
+    };
     this.#successors = successors;
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);

@@ -17,6 +17,8 @@ type Slots = Float64Array;
 type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
 
 export class SlotMap {
+  /** Called when shards have got the name of the wanted keyspace, as those of a promoted copy do. */
+  onPromotion: (() => void) | undefined;
   readonly #registry: Registry;
   #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
@@ -182,7 +184,14 @@ export class SlotMap {
     for await (const change of this.#registry.watch()) {
       const { shards, removedShardIds, isCurrent, isComplete } = change;
       for (const shardId of removedShardIds) this.#owners.delete(shardId);
+      const isPromotion = shards.some(({ shardId, slots }) => {
+        const former = this.#ranges.get(shardId)?.keyspace;
+        return (
+          former !== undefined && former !== slots?.keyspace && slots !== undefined && slots.keyspace === this.#wanted
+        );
+      });
       for (const shard of shards) this.#put(shard);
+      if (isPromotion) this.onPromotion?.();
       if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#fillAgain();
       if (!isCurrent) continue;
       this.#isCurrent = true;

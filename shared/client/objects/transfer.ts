@@ -211,6 +211,8 @@ class Pass {
     else if (kind === "timers") this.#timers.addPart(given, place);
     else entry = await this.#entryOf(shardId, given, place);
     for (const text of ignoredFields(given, kind)) this.#warn(place, text);
+    if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= Date.now())
+      this.#warn(place, "expireAt has passed, so the object is removed at once; later lines may have that too");
     return entry;
   }
 

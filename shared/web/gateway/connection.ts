@@ -363,7 +363,7 @@ function failureOf(
   if (!isPublic && timeMs === undefined && !CAUSED_BY_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
   }
-  const isPassing =
-    !isPublic && (error.retryable || canRetryOnAnotherHost(error)) && code !== "DL_ERR_PERMISSION_DENIED";
+  const needsOperator = code === "DL_ERR_PERMISSION_DENIED" || error.reason === "tooNew";
+  const isPassing = !isPublic && !needsOperator && (error.retryable || canRetryOnAnotherHost(error));
   return { kind: "failure", id, code, detail: isPublic ? detailOf(error) : undefined, outcome, timeMs, isPassing };
 }

@@ -199,5 +199,5 @@ function useStore<Result>(target: Target | undefined, empty: Result): Result {
 function originOf(handle: object, hook: string): Origin<BrowserClient> {
   const origin: Origin<BrowserClient> | undefined = Object(handle)[ORIGIN];
   if (origin !== undefined) return origin;
-  throw invalid(`${hook} needs a handle from object(type, key) of a client of drumline/browser`);
+  throw invalid(`${hook} needs a handle from object(type, key) of a client of drumline/browser, or undefined`);
 }

@@ -1,0 +1,75 @@
+/** What the pages of a deployment in one process notice of a rollback, and of a return to a backup. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { collection, defineObject } from "../../nodehost/objects.js";
+import { silentLogger } from "../../shared/env/env.js";
+import { runCaptured } from "../../test/kit/backups.js";
+import { collect, pageOf, userOf, webServer } from "../../test/kit/pages.js";
+import { tempDir } from "../../test/kit/temp.js";
+import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { open } from "./index.js";
+
+const roomOf = (version: number) =>
+  defineObject("room", {
+    version,
+    initial: () => ({ count: 0 }),
+    collections: { messages: collection<string, number>({ follow: true }) },
+    args: { say: [String] },
+    authorize: () => true,
+    commands: {
+      say({ state, collections }, text: string) {
+        state.count += 1;
+        collections.messages.append(text);
+      },
+    },
+    queries: { count: ({ state }) => state.count },
+  });
+
+async function site(t: TestContext, data: string, version: number) {
+  const Room = roomOf(version);
+  const drumline = await open({ objects: [Room], data, shards: 1, timeoutMs: HANG_MS, logger: silentLogger });
+  t.after(() => drumline.close());
+  const { server, url } = await webServer(t);
+  // The regular check of logins would renew the watches, too.
+  drumline.attach(server, {
+    path: "/objects",
+    types: [Room],
+    authenticate: userOf,
+    recheckMs: 10 * HANG_MS,
+    logger: silentLogger,
+  });
+  return { drumline, room: drumline.object(Room, "a"), page: pageOf(t, url, "ann") };
+}
+
+test("the watch and the follow of an object that a rollback has left refused fail", async (t) => {
+  const data = await tempDir();
+  const released = await site(t, data, 2);
+  await released.room.say("of version 2");
+  await released.drumline.close();
+  const { page } = await site(t, data, 1);
+  const code = "DL_ERR_VERSION";
+  await assert.rejects(page.object<ReturnType<typeof roomOf>>("room", "a").watch("count").next(), { code });
+  await assert.rejects(page.follow("room", "a", "messages").next(), { code });
+});
+
+test("watches move to a promoted copy, and a follow with rows that the copy lacks fails", async (t) => {
+  const [data, backup] = [await tempDir(), join(await tempDir(), "backup")];
+  const { room, page } = await site(t, data, 1);
+  const run = async (...args: string[]): Promise<void> => {
+    const { code, err } = await runCaptured(...args, "--master", data);
+    assert.equal(code, 0, err);
+  };
+  await room.say("saved");
+  await run("backup", "create", "--download", backup);
+  await room.say("lost");
+  const counts = collect(page.object<ReturnType<typeof roomOf>>("room", "a").watch("count"));
+  const rows = collect(page.follow("room", "a", "messages"));
+  await eventually("the page has both", () => counts.all.at(-1) === 2 && rows.all.length === 2);
+
+  await run("restore", "--from", backup, "--keyspace", "main", "--as", "copy");
+  await run("keyspace", "delete", "main", "--yes");
+  await run("keyspace", "promote", "copy", "--as", "main", "--yes");
+  await eventually("the watch has the copy", () => counts.all.at(-1) === 1);
+  assert.equal(Object(await eventually("the follow fails", () => rows.error)).code, "DL_ERR_OBJECT_REPLACED");
+});
