@@ -4,12 +4,14 @@ import { command, positive, read } from "../../command.js";
 import { commit } from "../programs.js";
 import { machine } from "../report.js";
 import { compareCounts } from "./counts.js";
+import { measureGrowth } from "./growth.js";
 import { measurePause, type Pause, pauseTable } from "./pause.js";
 
 interface Flags {
   readonly rows: string[];
   readonly mib: number;
   readonly objectBytes: number;
+  readonly accounts: number;
   readonly repeat: number;
   readonly shards: number[];
   readonly rounds: number;
@@ -17,7 +19,7 @@ interface Flags {
   readonly dir: string;
 }
 
-const ROWS = ["memory", "disk", "auto"];
+const ROWS = ["memory", "disk", "auto", "growth"];
 const list = (text: string): string[] => text.split(",");
 
 function mistake({ rows, rounds }: Flags): string | undefined {
@@ -32,6 +34,7 @@ const flags = read<Flags>(
     .option("--mib <n>", "size of the shard that is split", positive, 64)
     .option("--object-bytes <n>", "size of each of its objects", positive, 1_024)
     .option("--repeat <n>", "splits for each storage, each in a new deployment", positive, 3)
+    .option("--accounts <n>", "accounts that the row growth creates", positive, 3_000_000)
     .option("--shards <counts>", "fixed numbers of shards", (text) => list(text).map((n) => positive(n)), [1, 3, 6, 12])
     .option("--rounds <n>", "turns of 500 ms for each number of shards", positive, 40)
     .option("--warmup <seconds>", "load for each number of shards that does not count", positive, 15)
@@ -57,3 +60,4 @@ if (flags.rows.includes("auto")) {
   const { shards: counts, rounds, warmup, dir: under } = flags;
   console.log(await compareCounts({ counts, rounds, warmupMs: 1_000 * warmup, under, note }));
 }
+if (flags.rows.includes("growth")) console.log(await measureGrowth(flags.accounts, flags.dir));
