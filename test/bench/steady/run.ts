@@ -47,8 +47,10 @@ interface Scene {
 
 const HOSTS = 4;
 const CALLERS = 256;
-const DOWN_AFTER_MS = 5_000;
+/** Longer than the restart of a host. */
+const DOWN_AFTER_MS = 20_000;
 const PATIENT = { timeoutMs: 600_000 };
+const WARMUP_MS = 8_000;
 const MAXIMUM_MS = 4_000;
 /** A prime, so that the calls reach all accounts. */
 const STRIDE = 7_919;
@@ -143,9 +145,9 @@ export async function measureSteady(options: SteadyOptions) {
 async function underLoad(place: Omit<Scene, "begin">, accounts: Accounts, options: SteadyOptions) {
   const { objects, restMs, note } = options;
   note(`creating ${objects} accounts`);
-  await accounts.depositWhile((calls) => calls < objects);
-  const untilMs = performance.now() + MAXIMUM_MS;
-  const maximum = (1_000 * (await accounts.depositWhile(() => performance.now() < untilMs))) / MAXIMUM_MS;
+  await accounts.create();
+  await accounts.depositFor(WARMUP_MS);
+  const maximum = await accounts.depositFor(MAXIMUM_MS);
   const rate = options.rate ?? Math.round(maximum / 3);
   const load = new FixedLoad(rate, () => accounts.deposit());
   const phases: Phase[] = [];
@@ -204,17 +206,20 @@ class Accounts {
     return leftOut === undefined || slot < leftOut.firstSlot || slot > leftOut.lastSlot;
   }
 
-  /** A closed loop. Resolves to the number of calls. */
-  async depositWhile(goesOn: (calls: number) => boolean): Promise<number> {
+  async create(): Promise<void> {
+    const keys = Array.from({ length: this.#count }, (_, number) => `a${number}`);
+    await this.#client.import(keys.map((key) => ({ type: "account", key, state: { balance: 0 } })));
+  }
+
+  /** A closed loop. Resolves to the calls a second. */
+  async depositFor(forMs: number): Promise<number> {
+    const beganMs = performance.now();
     let calls = 0;
     const caller = async (): Promise<void> => {
-      while (goesOn(calls)) {
-        calls += 1;
-        await this.deposit();
-      }
+      for (; performance.now() < beganMs + forMs; calls += 1) await this.deposit();
     };
     await Promise.all(Array.from({ length: CALLERS }, caller));
-    return calls;
+    return (1_000 * calls) / (performance.now() - beganMs);
   }
 
   async check(): Promise<void> {
