@@ -114,6 +114,20 @@ test("a block for a shard that is not here is refused as a whole, and leaves the
   assert.deepEqual(await send(callOf("a", "items")), []);
 });
 
+test("a replica that does not lead refuses a block of commands with one answer, and leaves the window free", async (t) => {
+  const { host, batches, callOf, send } = await open(t);
+  const leaderless = t.mock.method(host, "getLeaderId", () => undefined);
+  const errors = new Set<unknown>();
+  for (let round = 0; round < 12; round++) {
+    const calls = Array.from({ length: LIMITS.blockCallsMax }, () => send(callOf("a", "add", "x")));
+    await Promise.all(calls.map((call) => call.then(() => assert.fail("it has run"), (error) => errors.add(error))));
+  }
+  assert.deepEqual(new Set([...errors].map((error) => Object(error).code)), new Set(["DL_ERR_NOT_LEADER"]));
+  assert.equal(errors.size, batches.length);
+  leaderless.mock.restore();
+  assert.equal(await send(callOf("a", "add", "x")), 1);
+});
+
 test("calls with other deadlines, clients or signals do not depend on each other", async (t) => {
   const { client, batches, callOf } = await open(t);
   const leaving = new AbortController();

@@ -68,6 +68,11 @@ export class BlockAnswers implements CallBatch {
     this.#onEnded();
   }
 
+  failAll(error: unknown): void {
+    const { stream, id, memory } = this.#block;
+    stream.queue({ id, error: stream.errorOf(error) }, memory, this.calls.length);
+  }
+
   async lookUp<Query extends Positioned>(
     queries: readonly Query[],
     find: (query: Query) => ObjectAnswer,

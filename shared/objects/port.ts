@@ -82,6 +82,8 @@ export interface CallBatch extends Recipient {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
+  /** Like `fail` for each call, at the cost of one. No call of the batch may have ended. */
+  failAll?(error: unknown): void;
   /** Ends each of these queries with what `find` returns or throws, when there is memory for that. Never rejects. */
   lookUp<Query extends Positioned>(queries: readonly Query[], find: (query: Query) => ObjectAnswer): Promise<void>;
 }

@@ -6,7 +6,7 @@
  *   #commands  go to the executor, after one check that this replica is the runner
  *   #queries   are answered here (reads.ts), after one read point
  *
- * Invariants: each call ends exactly once, by `answer`, `fail` or `lookUp` of its batch, and no call waits for another
+ * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits for another
  * call of the batch. A call that need not wait costs no promise of its own. What waits has a method of its
  * own, because V8 allocates the variables of a closure even if its branch is not taken.
  */
@@ -276,9 +276,12 @@ function settle(batch: Batch, position: number, answer: Promise<ObjectAnswer>): 
 }
 
 function failAll(batch: Batch, calls: readonly Positioned[], error: unknown): void {
-  for (const { position } of calls) batch.fail(position, error);
+  if (calls.length === batch.calls.length) failBatch(batch, error);
+  else for (const { position } of calls) batch.fail(position, error);
 }
 
+/** During an election every call is refused many times. */
 function failBatch(batch: Batch, error: unknown): void {
-  for (const position of batch.calls.keys()) batch.fail(position, error);
+  if (batch.failAll !== undefined) batch.failAll(error);
+  else for (const position of batch.calls.keys()) batch.fail(position, error);
 }
