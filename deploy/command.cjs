@@ -10,6 +10,9 @@ const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 const cacheDirectory = require("./cache-directory.cjs");
+const { limitYoungGeneration } = require("./young-generation.cjs");
+
+limitYoungGeneration();
 
 // With the default of four threads a log write could wait behind four slow file operations.
 process.env.UV_THREADPOOL_SIZE ??= "16";

@@ -108,6 +108,7 @@ const NODE_DEPENDENT = [
   "deploy/cli/process/process-setup.test.ts",
   "deploy/cli/process/stray-errors.test.ts",
   "deploy/cli/process/typescript.test.ts",
+  "deploy/cli/process/young-generation.test.ts",
   "test/tidy/package.test.ts",
   // V8: proxies, built-in types, threads, limits of heap and stack
   "nodehost/objects/run/crash-guard.test.ts",

@@ -1,5 +1,7 @@
 /** A deployment as the command starts it with default settings: a broker, a master and three hosts. */
+import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
@@ -32,6 +34,12 @@ export const Account = defineObject("account", {
 /** `home` is the folder of a package, or of a built checkout. Without `shards` the keyspace has the default number. */
 export function drumline(name: string, home: string, shards?: number | "auto"): System {
   return { name, start: (directory, defer) => start(home, shards, directory, defer) };
+}
+
+/** The command would give its servers these variables. Here it cannot, because each has an IPC channel to this process. */
+export function serverVariablesOf(home: string): Record<string, string> {
+  const file = join(home, "deploy", "young-generation.cjs");
+  return (existsSync(file) ? createRequire(file)(file).serverVariables() : undefined) ?? {};
 }
 
 /**
@@ -76,6 +84,7 @@ async function start(
     directory,
     downAfterMs: DEFAULT_DOWN_AFTER_MS,
     program: join(home, "deploy", "drumline.cjs"),
+    hostProcess: { env: serverVariablesOf(home) },
     hostFlags: (host) => ["--app-module", module, "--objects-port", `${httpPorts[host - 1]}`],
   });
   defer(() => cluster.stop());

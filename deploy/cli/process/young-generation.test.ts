@@ -1,0 +1,62 @@
+/** The heap that the `drumline` command gives its servers (deploy/young-generation.cjs). Only Node 23 and later change it. */
+import assert from "node:assert/strict";
+import { type StdioOptions, spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { tempDir } from "../../../test/kit/temp.js";
+import { ROOT } from "../../../test/tidy/scan.js";
+
+const MIB = 2 ** 20;
+const COMMAND = join(ROOT, "deploy", "drumline.cjs");
+const PROBE = join(await tempDir(), "probe.cjs");
+writeFileSync(
+  PROBE,
+  `const { realHeap } = require(${JSON.stringify(join(ROOT, "dist", "shared", "env", "heap.js"))});
+process.on("exit", () => {
+  const { heap_size_limit: whole } = require("node:v8").getHeapStatistics();
+  console.log(JSON.stringify({ whole, old: realHeap.limitBytes(), pid: process.pid, hasChannel: !!process.send }));
+});`,
+);
+
+interface Start {
+  readonly flags?: readonly string[];
+  readonly options?: string;
+  readonly stdio?: StdioOptions;
+}
+
+async function heapOf(args: readonly string[], { flags = [], options = "", stdio = "pipe" }: Start = {}) {
+  const line = [...flags, "--require", PROBE, COMMAND, ...args, "--help"];
+  const child = spawn(process.execPath, line, { env: { ...process.env, NODE_OPTIONS: options }, stdio });
+  const [output, [code]] = await Promise.all([text(child.stdout ?? assert.fail()), once(child, "exit")]);
+  const { pid, ...heap } = JSON.parse(output.trim().split("\n").at(-1) ?? "");
+  assert.deepEqual([code, pid], [0, child.pid]);
+  return heap as { readonly whole: number; readonly old: number; readonly hasChannel: boolean };
+}
+
+const { whole: byDefault } = await heapOf(["status"]);
+const limited = await heapOf(["status"], { flags: ["--max-semi-space-size=16"] });
+
+test("a server has semi-spaces of at most 16 MiB, and its budgets count on no more than its old generation", async () => {
+  for (const command of ["nodehost", "master", "serve", "dev"]) {
+    const { whole, old } = await heapOf(["--json", command]);
+    assert.equal(whole, Math.min(byDefault, limited.whole), command);
+    assert.ok(old <= limited.old && old >= 0.89 * limited.old, `${command} counts on ${old} of ${limited.old}`);
+  }
+});
+
+test("the user's own flags stay in force", async () => {
+  const flag = "--max-semi-space-size=64";
+  for (const start of [{ flags: [flag] }, { options: flag }]) {
+    assert.equal((await heapOf(["nodehost"], start)).whole, limited.old + 3 * 64 * MIB);
+  }
+  assert.equal((await heapOf(["nodehost"], { options: "--max-old-space-size=300" })).old, 300 * MIB);
+});
+
+test("a server that needs a descriptor of its parent keeps its Node", async () => {
+  const { whole, hasChannel } = await heapOf(["nodehost"], { stdio: ["pipe", "pipe", "pipe", "ipc"] });
+  assert.deepEqual([whole, hasChannel], [byDefault, true]);
+  assert.equal((await heapOf(["nodehost", "--config", "/dev/fd/63"])).whole, byDefault);
+});
