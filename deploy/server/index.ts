@@ -86,9 +86,13 @@ async function openDeployment(
     onFatal: (error) => (latest.onFatal ?? throwUncaught)(error),
   });
   const { addresses } = single;
-  const access = { keyspace: MAIN, tls: securityOf(settings)?.mutualTls };
+  const access = {
+    keyspace: MAIN,
+    tls: securityOf(settings)?.mutualTls,
+    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+  };
   try {
-    const client = await connect([addresses.api], { ...access, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
+    const client = await connect([addresses.api], access, single.ownHost);
     const closeClient = client.close.bind(client);
     let closing: Promise<void> | undefined;
     const close = (): Promise<void> => {

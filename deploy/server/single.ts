@@ -11,6 +11,7 @@ import { warn } from "../../nodehost/api/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
 import { type App, type NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
 import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js";
+import type { OwnHost } from "../../shared/access/index.js";
 import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { isLoopback, parseHostPort, withPortOf } from "../../shared/codec/host-port.js";
@@ -33,6 +34,7 @@ import {
 } from "./main-keyspace.js";
 import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
 import { noNetwork } from "./no-network.js";
+import { ownHostOf } from "./own-host.js";
 import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
 import type { Started } from "./single-http.js";
 import { makeSockets, type Sockets } from "./sockets.js";
@@ -77,6 +79,8 @@ export interface Single {
   readonly deploymentId: number;
   readonly hostId: string;
   readonly env: Env;
+  /** For a client in this process. Undefined with certificates. */
+  readonly ownHost: OwnHost | undefined;
   /** Call it after a change of the definitions of objects. */
   readonly redefine: () => void;
   /** Idempotent. */
@@ -199,7 +203,8 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
   plain.cleanup.add("schedules", async () => schedules.close());
   const addresses = { api: host.apiAddress, admin, http, objects };
-  return { addresses, deploymentId, hostId: host.hostId, env, redefine: () => host.objects?.redefine?.() };
+  const redefine = (): void => host.objects?.redefine?.();
+  return { addresses, deploymentId, hostId: host.hostId, env, ownHost: ownHostOf(host), redefine };
 }
 
 /** Opened first and closed last, so that the process is "alive" while it loads its data. */

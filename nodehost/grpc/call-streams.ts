@@ -36,7 +36,9 @@ const IDLE_MS = 2_000;
 /** Time limit for open calls when the host closes. */
 const LEAVE_MS = 400;
 
-type Duplex = ServerDuplexStream<CallsRequestSent, CallsReplySent>;
+/** The host's end of a call stream. */
+export type CallsDuplex = Pick<ServerDuplexStream<CallsRequestSent, CallsReplySent>, "metadata" | "write"> &
+  Pick<NodeJS.ReadWriteStream, "on" | "pause" | "resume" | "end">;
 
 export interface CallStreamsOptions {
   readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
@@ -64,7 +66,7 @@ export class CallStreams {
   }
 
   /** Serves one stream until it ends. */
-  serve(duplex: Duplex): void {
+  serve(duplex: CallsDuplex): void {
     const stream = new CallStream(duplex, this.#options, {
       window: this.#window,
       turns: this.#turns,
@@ -126,7 +128,7 @@ interface Shared {
 
 class CallStream implements BlockStream {
   readonly #turns: CallTurns;
-  readonly #duplex: Duplex;
+  readonly #duplex: CallsDuplex;
   readonly #window: CallWindow;
   readonly #options: CallStreamsOptions;
   readonly #share: () => number;
@@ -155,7 +157,7 @@ class CallStream implements BlockStream {
   #onEmpty: (() => void) | undefined;
   lastCallMs = Number.NEGATIVE_INFINITY;
 
-  constructor(duplex: Duplex, options: CallStreamsOptions, { window, turns, share }: Shared) {
+  constructor(duplex: CallsDuplex, options: CallStreamsOptions, { window, turns, share }: Shared) {
     this.#turns = turns;
     this.#duplex = duplex;
     this.#window = window;

@@ -33,7 +33,7 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
 import { askHandlers } from "./ask-calls.js";
-import { CallStreams } from "./call-streams.js";
+import { CallStreams, type CallsDuplex } from "./call-streams.js";
 import { callOptions, completedOf, DataCalls } from "./data-calls.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
@@ -59,6 +59,8 @@ export interface GrpcServiceOptions {
 export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
+  /** Serves a call stream from this process. Undefined with a guard, because only a connection shows who calls. */
+  readonly serveLocal: ((stream: CallsDuplex) => void) | undefined;
   close(): Promise<void>;
 }
 
@@ -88,10 +90,11 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
   const streams = new CallStreams({ calls, objects, env, limits });
   const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
-  server.addService(service, {
-    ...unary,
-    calls: (stream: Parameters<CallStreams["serve"]>[0]) => streams.serve(stream),
-  });
+  server.addService(service, { ...unary, calls: (stream: CallsDuplex) => streams.serve(stream) });
+  const serveLocal = (stream: CallsDuplex): void => {
+    limits.addLocal(stream.metadata);
+    streams.serve(stream);
+  };
   const address = await bindServer(server, options.address, guard);
   limits.limitConnections(server);
   const close = async (): Promise<void> => {
@@ -99,7 +102,7 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     await closeServer(server);
     forwarder.close();
   };
-  return { address, close };
+  return { address, serveLocal: guard === undefined ? serveLocal : undefined, close };
 }
 
 /** Binds a gRPC server, with TLS if there is a guard. Resolves to `host:port` with the port that is actually bound. */

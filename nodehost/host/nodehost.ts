@@ -95,6 +95,11 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     return this.#services?.apiAddress ?? "";
   }
 
+  /** Serves a call stream from this process, unless the API is off or needs certificates. @internal */
+  get serveLocal(): Services["serveLocal"] {
+    return this.#services?.serveLocal;
+  }
+
   /** The code behind `objectCalls` and `serveObjects`, which `drumline/objects` does not load. @internal */
   get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {
     return { objectCalls, serveObjects };

@@ -32,7 +32,7 @@ import { pauseOrCancel } from "../api/waiting.js";
 import { warn } from "../api/warn.js";
 import { MachineDirectories } from "../datadir/machine-directories.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
-import { startNodeHostService } from "../grpc/grpc-service.js";
+import { type GrpcService, startNodeHostService } from "../grpc/grpc-service.js";
 import type { LogDb } from "../logdb/port.js";
 import type { PeerContacts } from "../peers/peer-contacts.js";
 import { REFUSED_TODO } from "../peers/peer-gate.js";
@@ -55,6 +55,7 @@ export interface ServicesContext {
 export interface Services {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;
+  readonly serveLocal: GrpcService["serveLocal"];
   /** Why the replica of a shard was not restarted when the host opened. */
   readonly startFailures: ReadonlyMap<ShardId, string>;
   /** Sends a report to the masters now, if there are any. */
@@ -89,6 +90,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
     const expiry = options.mutualTls && new ExpiryWatch(options.mutualTls, env);
     undo.push(async () => expiry?.close());
     let apiAddress = "";
+    let service: GrpcService | undefined;
     if (options.apiAddress !== undefined) {
       const { mutualTls, tokenFile } = options;
       const guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
@@ -96,7 +98,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
       const info = (): Promise<NodeHostInfo> =>
         hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
       const address = options.apiListenAddress ?? options.apiAddress;
-      const service = await startNodeHostService({ host, address, env, apps, info, registry, guard });
+      service = await startNodeHostService({ host, address, env, apps, info, registry, guard });
       undo.push(service.close, async () => registry.close());
       apiAddress = withPortOf(options.apiAddress, service.address);
     }
@@ -106,7 +108,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
     }
-    return { apiAddress, startFailures, report: () => reporter.agent?.poke(), close };
+    return { apiAddress, serveLocal: service?.serveLocal, startFailures, report: () => reporter.agent?.poke(), close };
   } catch (error) {
     await close();
     throw error;

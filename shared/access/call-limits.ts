@@ -105,6 +105,11 @@ export class CallLimits {
     return this.#calls.get(metadata);
   }
 
+  /** Counts a call that comes from this process like a connection of its own. */
+  addLocal(metadata: Metadata): void {
+    this.#calls.set(metadata, this.#memory.begin(metadata));
+  }
+
   readonly #interceptor: ServerInterceptor = ({ requestStream }, call) => {
     const innermost = call as unknown as InnermostCall;
     const { stream, metadata } = innermost;

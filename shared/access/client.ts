@@ -30,6 +30,15 @@ export interface Channel {
   readonly options: ChannelOptions;
 }
 
+/** A host in the client's own process. */
+export interface OwnHost {
+  readonly address: string;
+  /** Opens a call stream without a socket. It behaves like the call of grpc-js. */
+  openCalls(
+    metadata: Metadata,
+  ): Pick<NodeJS.ReadableStream, "on"> & { write(message: object): void; end(): void; cancel(): void };
+}
+
 /**
  * Server name for connections to an IP address. TLS does not allow an address as server name, and any other name works.
  */
@@ -44,12 +53,13 @@ function isAccess(access: ClientAccess | Access): access is Access {
 
 /** Reads the files once, for all connections. */
 export class Access {
+  readonly ownHost: OwnHost | undefined;
   readonly #certificates: Certificates | undefined;
   readonly #checkHostName: boolean;
   readonly #token: string | undefined;
 
   /** Throws DL_ERR_INVALID_CONFIG. */
-  constructor(access: ClientAccess) {
+  constructor(access: ClientAccess, ownHost?: OwnHost) {
     const { tls, token } = access;
     const check = new OptionCheck("The client");
     check.names(access, ACCESS_OPTIONS);
@@ -66,6 +76,7 @@ export class Access {
     this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createPlainEnv());
     this.#checkHostName = tls?.checkHostName ?? true;
     this.#token = token;
+    this.ownHost = ownHost;
   }
 
   /** Accepts an Access of another copy of this package too: read as options, it would mean "no TLS". @internal */

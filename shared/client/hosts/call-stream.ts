@@ -6,7 +6,7 @@
  * `unknown`, unless the host says that it did not accept it.
  */
 import { performance } from "node:perf_hooks";
-import type { ClientDuplexStream, Metadata, ServiceError } from "@grpc/grpc-js";
+import type { Metadata, ServiceError } from "@grpc/grpc-js";
 import { MalformedError } from "../../codec/bytes.js";
 import { OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
@@ -15,7 +15,6 @@ import { outsideWindow } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import {
   type AnswerSent,
-  CALLS,
   type CallsReplySent,
   type CallsRequestSent,
   errorFromWire,
@@ -23,7 +22,7 @@ import {
   opErrorOf,
 } from "../../wire/index.js";
 import { CallQueue } from "./call-queue.js";
-import type { Connection } from "./connection.js";
+import type { CallsDuplex, Connection } from "./connection.js";
 import { Gathering, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
@@ -80,10 +79,9 @@ const IDLE_MS = 1_000;
 const MESSAGE_BYTES = 1024 * 1024;
 
 type Call = SingleCall | PackedCall;
-type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export class CallStream {
-  readonly #duplex: Duplex;
+  readonly #duplex: CallsDuplex;
   readonly #connection: Connection;
   readonly #leaveLiveness: () => void;
   readonly #queue = new CallQueue<Call>(
@@ -110,7 +108,7 @@ export class CallStream {
   #usedMs = Number.POSITIVE_INFINITY;
   #isEnded = false;
 
-  private constructor(duplex: Duplex, connection: Connection) {
+  private constructor(duplex: CallsDuplex, connection: Connection) {
     this.#duplex = duplex;
     this.#connection = connection;
     this.#leaveLiveness = connection.liveness.add({
@@ -127,8 +125,7 @@ export class CallStream {
    * the host is of version 0.1.
    */
   static open(connection: Connection, metadata: Metadata): Promise<CallStream> {
-    const { path, requestSerialize, responseDeserialize } = CALLS;
-    const duplex = connection.client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
+    const duplex = connection.openCalls(metadata);
     const stream = new CallStream(duplex, connection);
     return new Promise((resolve, reject) => {
       const end = (reason: OpError): void => {
@@ -251,7 +248,7 @@ export class CallStream {
     const calls = this.#outgoing.map((sent, i) =>
       sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleToWire(sent, firstId + i, nowMs),
     );
-    this.#duplex.write({ calls });
+    this.#duplex.write({ calls } satisfies CallsRequestSent);
     this.#outgoing = [];
     this.#outgoingBytes = 0;
     this.#outgoingWeight = 0;

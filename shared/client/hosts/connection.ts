@@ -1,7 +1,8 @@
 /** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
-import { type Access, GrpcClient } from "../../access/index.js";
+import type { Metadata } from "@grpc/grpc-js";
+import { type Access, GrpcClient, type OwnHost } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
-import { callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
+import { CALLS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
 
 /** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
@@ -15,12 +16,16 @@ export class SilentHostError extends OpError {
   }
 }
 
+/** The client's end of a call stream. */
+export type CallsDuplex = ReturnType<OwnHost["openCalls"]>;
+
 export class Connection {
   readonly address: string;
   readonly client: GrpcClient;
   readonly liveness: Liveness;
   /** The caller has other hosts, so it does not wait for a silent one. */
   readonly leavesSilent: boolean;
+  readonly #ownHost: OwnHost | undefined;
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
 
@@ -30,6 +35,7 @@ export class Connection {
     this.client = new GrpcClient(address, access);
     this.liveness = new Liveness(() => this.#ping(), onSilent);
     this.leavesSilent = onSilent !== undefined;
+    this.#ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   }
 
   get isClosed(): boolean {
@@ -56,6 +62,11 @@ export class Connection {
     // The call was not sent, so even a write can safely go to another host.
     const what = problem.code === "DL_ERR_TIMEOUT" ? this.address : `${this.address}: ${problem.message}`;
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
+  }
+
+  openCalls(metadata: Metadata): CallsDuplex {
+    if (this.#ownHost !== undefined) return this.#ownHost.openCalls(metadata);
+    return this.client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata);
   }
 
   /** Checks that the host is heard until `answer` settles. */

@@ -3,7 +3,7 @@
  * which shards have the objects, and which hosts have the shards.
  */
 
-import { Access, type ClientAccess } from "../../access/index.js";
+import { Access, type ClientAccess, type OwnHost } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
@@ -57,7 +57,11 @@ export interface ConnectOptions extends ClientAccess {
 const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
 /** See `connect` in nodehost/objects-on-demand.ts, which loads this file at its first call. */
-export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
+export async function connect(
+  hosts: string | readonly string[],
+  options: ConnectOptions = {},
+  ownHost?: OwnHost,
+): Promise<ObjectClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
   new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
@@ -65,7 +69,7 @@ export async function connect(hosts: string | readonly string[], options: Connec
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
+  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }, ownHost), { timeoutMs });
   const client = new KeyspaceClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
   try {
     await client.ready();

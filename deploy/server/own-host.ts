@@ -1,0 +1,57 @@
+/**
+ * Call streams between a client and a host in one process. Two streams in memory take the place of gRPC and its socket,
+ * and the code on both sides is the same as with a socket.
+ *
+ * Invariants: a message is encoded and decoded as on the wire, so the two sides share no object. It arrives after its
+ * sender has returned, and outside of the sender's async context.
+ */
+import { Duplex } from "node:stream";
+import type { NodeHost } from "../../nodehost/index.js";
+import type { OwnHost } from "../../shared/access/index.js";
+import { inEmptyContext } from "../../shared/patches/empty-context.js";
+import { CALLS, statusOf } from "../../shared/wire/index.js";
+
+/** Undefined if the host must see the certificate of each caller. */
+export function ownHostOf({
+  apiAddress,
+  serveLocal,
+}: Pick<NodeHost, "apiAddress" | "serveLocal">): OwnHost | undefined {
+  if (serveLocal === undefined) return undefined;
+  return {
+    address: apiAddress,
+    openCalls(metadata) {
+      const client: Duplex = streamTo(() => host, CALLS.requestSerialize, CALLS.requestDeserialize);
+      const host: Duplex = streamTo(() => client, CALLS.responseSerialize, CALLS.responseDeserialize);
+      serveLocal(Object.assign(host, { metadata }));
+      return Object.assign(client, { cancel: () => void host.emit("cancelled") });
+    },
+  };
+}
+
+/** It needs no backpressure: the host's window limits the calls, and the client reads every answer at once. */
+function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
+  const later = (deliver: () => void): void => inEmptyContext(() => process.nextTick(deliver));
+  return new Duplex({
+    objectMode: true,
+    read() {},
+    write(message: T, _encoding, done) {
+      later(() => {
+        let copy: T;
+        try {
+          copy = decode(encode(message));
+        } catch (error) {
+          // As in gRPC, this ends the stream and not the process.
+          const failure = Object.assign(new Error(), statusOf(error));
+          peer().destroy(failure);
+          return done(failure);
+        }
+        peer().push(copy);
+        done();
+      });
+    },
+    final(done) {
+      peer().push(null);
+      done();
+    },
+  });
+}
