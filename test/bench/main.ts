@@ -61,6 +61,7 @@ interface Flags {
 function defined(): Command {
   return command("bench", "Three processes of this library and of a bare pipeline on this machine, fsync on")
     .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
+    .addHelpText("after", "To measure one process beside SQLite: npm run bench -- open --help")
     .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
     .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
     .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")
@@ -153,6 +154,7 @@ async function main(): Promise<number> {
   if (process.argv[2] === "steady") return runSeparate("steady/main.js", process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "split") return runSeparate("split/main.js", process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "accounts") return runSeparate(ACCOUNTS, process.argv.slice(3)) ? 0 : 1;
+  if (process.argv[2] === "open") return runSeparate("accounts/open-main.js", process.argv.slice(3)) ? 0 : 1;
   const flags = read<Flags>(defined(), mistake);
   if (isWhole(flags) && !runSeparate(ACCOUNTS, ["--dir", flags.dir])) return 1;
   for (const [id, file] of SEPARATE) if (flags.rows?.includes(id) && !runSeparate(file)) return 1;

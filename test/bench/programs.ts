@@ -77,6 +77,7 @@ export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["objects-data", "objects-data.js"],
   ["objects-effects", "objects-effects.js"],
   ["objects-queue", "objects-queue.js"],
+  ["open", "accounts/open-main.js"],
   ["pages", "pages.js"],
   ["workers", "worker-cost.js"],
 ]);

@@ -8,6 +8,8 @@ export type Operation = "write" | "read" | "http" | "kv";
 /** How a client process reaches its servers. */
 export type Access =
   | { readonly kind: "drumline"; readonly home: string; readonly hosts: string[]; readonly http: string[] }
+  | { readonly kind: "open"; readonly home: string; readonly directory: string }
+  | { readonly kind: "sqlite"; readonly directory: string }
   | { readonly kind: "valkey" | "postgres" | "etcd" | "floor"; readonly ports: number[] };
 
 export type Request =
