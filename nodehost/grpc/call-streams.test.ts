@@ -4,6 +4,7 @@ import { connect } from "node:http2";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
 import { CallLimits } from "../../shared/access/index.js";
+import { WAITING_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { CallMemory } from "../../shared/wire/call-memory.js";
@@ -326,6 +327,32 @@ test("ShardClient does not repeat a call that waited too long in the client", as
   stuck.open();
   await Promise.all([...patient, client.propose(1, "x", PATIENT)]);
   assert.equal(taken, 513, "the refused call is never sent");
+});
+
+test("a full queue refuses a write of a ShardClient without an attempt, at the end of the turn", async (t) => {
+  const stuck = gate();
+  t.after(stuck.open);
+  const { address } = await serve(t, {
+    propose: async ({ shardId }) => (shardId === 1 ? stuck.opened.then(() => WRITTEN) : WRITTEN),
+  });
+  const client = new ShardClient(async () => [address]);
+  t.after(() => client.close());
+  const host = client.host(address);
+  // The client learns the address of each shard with its first call.
+  client.propose(1, "x", PATIENT).catch(() => {});
+  await client.propose(2, "x", PATIENT);
+  for (let i = 0; i < 512 + WAITING_MAX; i++) host.propose(1, "x", PATIENT).catch(() => {});
+  const { message, retryable }: OpError = await host.propose(1, "x", PATIENT).catch((error) => error);
+  const attempts = t.mock.method(host, "propose");
+  let hasTurned = false;
+  setImmediate(() => {
+    hasTurned = true;
+  });
+  const refusal = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected", message, retryable };
+  await assert.rejects(client.propose(1, "x", PATIENT), refusal);
+  assert.deepEqual([hasTurned, attempts.mock.callCount()], [true, 0]);
+  assert.equal(await endOf(client.propose(1, "x", { signal: AbortSignal.abort() })), "DL_ERR_ABORTED rejected");
+  assert.equal(await endOf(client.propose(2, "x", PATIENT)), "answered", "other shards go on");
 });
 
 test("calls that stay open while the window shrinks do not make the host refuse others", async (t) => {

@@ -114,7 +114,7 @@ export class CallQueue<Call extends QueuedCall> {
     const shard = this.#shardOf(call.shardId);
     const { first } = shard.waiting;
     if (this.#waiting === 0 && this.#hasRoom(call) && this.#roomOf(shard) > 0) this.#start(shard, call);
-    else if (first !== undefined && this.#isOverloaded(shard, first, call)) this.#shed(shard, call);
+    else if (this.sheds(call.shardId, call.timeoutMs)) this.#refuse(call);
     else {
       this.#waiting += 1;
       call.ahead = shard.open + shard.waitingWeight;
@@ -124,6 +124,15 @@ export class CallQueue<Call extends QueuedCall> {
       this.#turns.push(shard);
       this.#fill();
     }
+  }
+
+  /** True if a new call must be refused. It then counts as refused, so the caller need not create it. */
+  sheds(shardId: ShardId, timeoutMs: number): boolean {
+    const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
+    const first = shard?.waiting.first;
+    if (shard === undefined || first === undefined || !this.#isOverloaded(shard, first, timeoutMs)) return false;
+    this.#noteRefusal(shard, timeoutMs);
+    return true;
   }
 
   /** The host has answered, so `call` leaves the window. */
@@ -171,9 +180,11 @@ export class CallQueue<Call extends QueuedCall> {
   #nextOf(shard: Shard<Call>): Call | undefined {
     const { waiting } = shard;
     for (let call = waiting.first; call !== undefined; call = waiting.first) {
-      if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call)) return call;
+      if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call.timeoutMs)) return call;
       this.#leaveQueue(shard, call);
-      if (!call.isSettled) this.#shed(shard, call);
+      if (call.isSettled) continue;
+      this.#noteRefusal(shard, call.timeoutMs);
+      this.#refuse(call);
     }
     return undefined;
   }
@@ -188,11 +199,11 @@ export class CallQueue<Call extends QueuedCall> {
    * Estimates the wait of a new call by that of the first one, whose predecessors have all been sent. They count as
    * answered, so the estimate errs towards accepting.
    */
-  #isTooLate(shard: Shard<Call>, first: Call, call: Call): boolean {
+  #isTooLate(shard: Shard<Call>, first: Call, timeoutMs: number): boolean {
     const waitedMs = this.#nowMs - first.askedMs;
-    if (waitedMs <= call.timeoutMs * WAIT_SHARE) return false;
+    if (waitedMs <= timeoutMs * WAIT_SHARE) return false;
     const expectedMs = (waitedMs * (shard.open + shard.waitingWeight)) / Math.max(1, first.ahead ?? 0);
-    return expectedMs > waitMaxMs(call) * EXPECTED_SHARE;
+    return expectedMs > waitMaxMs(timeoutMs) * EXPECTED_SHARE;
   }
 
   /**
@@ -200,19 +211,16 @@ export class CallQueue<Call extends QueuedCall> {
    * collections just to be refused. So after a refusal the queue holds calls for a tenth of their timeout.
    * With a fixed length, retrying callers with long timeouts would never get out of the overload.
    */
-  #isOverloaded(shard: Shard<Call>, first: Call, call: Call): boolean {
-    if (this.#waiting >= WAITING_MAX || this.#isTooLate(shard, first, call)) return true;
-    const isShedding = this.#nowMs < shard.overloadEndMs && call.timeoutMs <= shard.refusedTimeoutMs;
-    return (
-      isShedding && shard.waiting.length >= this.#shareOfShard * Math.max(1, call.timeoutMs / ONE_SHARE_TIMEOUT_MS)
-    );
+  #isOverloaded(shard: Shard<Call>, first: Call, timeoutMs: number): boolean {
+    if (this.#waiting >= WAITING_MAX || this.#isTooLate(shard, first, timeoutMs)) return true;
+    const isShedding = this.#nowMs < shard.overloadEndMs && timeoutMs <= shard.refusedTimeoutMs;
+    return isShedding && shard.waiting.length >= this.#shareOfShard * Math.max(1, timeoutMs / ONE_SHARE_TIMEOUT_MS);
   }
 
-  #shed(shard: Shard<Call>, call: Call): void {
+  #noteRefusal(shard: Shard<Call>, timeoutMs: number): void {
     const isLasting = this.#nowMs < shard.overloadEndMs;
-    shard.refusedTimeoutMs = isLasting ? Math.max(shard.refusedTimeoutMs, call.timeoutMs) : call.timeoutMs;
+    shard.refusedTimeoutMs = isLasting ? Math.max(shard.refusedTimeoutMs, timeoutMs) : timeoutMs;
     shard.overloadEndMs = this.#nowMs + OVERLOAD_MS;
-    this.#refuse(call);
   }
 
   forEachWaiting(call: (call: Call) => void): void {
@@ -269,6 +277,6 @@ export class CallQueue<Call extends QueuedCall> {
   }
 }
 
-function waitMaxMs({ timeoutMs }: QueuedCall): number {
+function waitMaxMs(timeoutMs: number): number {
   return timeoutMs - Math.min(HOST_MS, timeoutMs / 2);
 }

@@ -103,7 +103,7 @@ export class CallStream {
   #wait: NodeJS.Timeout | undefined;
   #isScheduled = false;
   #lastId = 0;
-  #refused: Call[] = [];
+  #refused: Pick<Call, "reject">[] = [];
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
   #isEnded = false;
@@ -169,6 +169,12 @@ export class CallStream {
     else call.reject(new OldHostError(this.#connection.address));
   }
 
+  /** The end of a call that the queue would refuse, without the cost of creating the call. */
+  refusal(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
+    if (!this.#queue.sheds(shardId, timeoutMs)) return undefined;
+    return new Promise((_resolve, reject) => this.#refuse({ reject }));
+  }
+
   #add(call: Call, signal: AbortSignal | undefined): void {
     if (this.#isEnded) call.reject(notSent("the connection ended"));
     else if (signal?.aborted === true) call.reject(new OpError("DL_ERR_ABORTED"));
@@ -208,7 +214,7 @@ export class CallStream {
   }
 
   /** Refuses at the end of the turn. Otherwise a caller that retries at once would keep all answers from arriving. */
-  #refuse(call: Call): void {
+  #refuse(call: Pick<Call, "reject">): void {
     this.#refused.push(call);
     this.#schedule();
   }

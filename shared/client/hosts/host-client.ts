@@ -106,6 +106,11 @@ export class HostClient {
   }
 
   /** @internal */
+  get link(): HostLink {
+    return this.#link;
+  }
+
+  /** @internal */
   get connection(): Connection {
     return this.#link.connection;
   }

@@ -83,6 +83,12 @@ export class HostLink {
     return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, convert));
   }
 
+  /** See `CallStream.refusal`. A call for a silent host is not refused, because its caller tries another host. */
+  refusal(shardId: ShardId, bytes: number, timeoutMs: number): Promise<never> | undefined {
+    if (bytes > STREAMED_BYTES_MAX || this.connection.liveness.isSilent()) return undefined;
+    return this.#stream?.refusal(shardId, timeoutMs);
+  }
+
   /** Sends the call of an object, packed if the call allows it. Throws DL_ERR_INVALID_ARGUMENT. */
   askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const { shardId } = call;

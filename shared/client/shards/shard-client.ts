@@ -312,6 +312,8 @@ export class ShardClient {
   ): Promise<Answer> {
     try {
       const command = inputBytes(given, "command");
+      const refusal = this.#refusalOf(shardId, command, options);
+      if (refusal !== undefined) return refusal;
       return this.#try(shardId, options, {
         call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
         onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
@@ -320,6 +322,16 @@ export class ShardClient {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  /**
+   * Under overload most writes are refused, so that comes before their attempts are created. V8 has seen the objects of
+   * waiting calls survive, and would allocate those of refused calls in the old generation, too.
+   */
+  #refusalOf(shardId: ShardId, command: Uint8Array, options?: ClientCallOptions): Promise<never> | undefined {
+    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    if (this.#isClosed || options?.signal?.aborted === true || !(timeoutMs > 0)) return undefined;
+    return this.#knownHostsOf(shardId, "leader")[0]?.link.refusal(shardId, command.length, timeoutMs);
   }
 
   /** The replica that linearizable reads ask first. */
@@ -346,13 +358,19 @@ export class ShardClient {
 
   #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
     const route = this.#route;
-    if (isRegistry(route)) return this.#order.of(this.#registered(route, shardId), from, shardId);
-    const known = this.#addresses.get(shardId);
-    if (known !== undefined && known.length > 0) return this.#ordered(shardId, known, from);
+    const known = this.#knownHostsOf(shardId, from);
+    if (known.length > 0 || isRegistry(route)) return known;
     return Promise.resolve(route(shardId)).then((found) => {
       this.#addresses.set(shardId, found);
       return this.#ordered(shardId, found, from);
     });
+  }
+
+  /** Empty if the `Route` must be asked. */
+  #knownHostsOf(shardId: ShardId, from: ReadFrom): readonly HostClient[] {
+    const route = this.#route;
+    if (isRegistry(route)) return this.#order.of(this.#registered(route, shardId), from, shardId);
+    return this.#ordered(shardId, this.#addresses.get(shardId) ?? [], from);
   }
 
   #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
