@@ -93,8 +93,8 @@ test("close ends a command that the host has begun with the outcome unknown", as
 });
 
 test("a message arrives later, as a copy, and outside of the context of its sender", async () => {
-  const { client, host } = pair();
   const request = new AsyncLocalStorage<string>();
+  const { client, host } = request.run("the first request", pair);
   const got: [CallsRequestSent, string | undefined][] = [];
   host.on("data", (message: CallsRequestSent) => got.push([message, request.getStore()]));
   await next(host, "resume");

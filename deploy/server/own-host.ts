@@ -8,7 +8,7 @@
 import { Duplex } from "node:stream";
 import type { NodeHost } from "../../nodehost/index.js";
 import type { OwnHost } from "../../shared/access/index.js";
-import { inEmptyContext } from "../../shared/patches/empty-context.js";
+import { emptyContext } from "../../shared/patches/empty-context.js";
 import { CALLS, statusOf } from "../../shared/wire/index.js";
 
 /** Undefined if the host must see the certificate of each caller. */
@@ -30,12 +30,12 @@ export function ownHostOf({
 
 /** It needs no backpressure: the host's window limits the calls, and the client reads every answer at once. */
 function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
-  const later = (deliver: () => void): void => inEmptyContext(() => process.nextTick(deliver));
+  const context = emptyContext();
   return new Duplex({
     objectMode: true,
     read() {},
     write(message: T, _encoding, done) {
-      later(() => {
+      context.runInAsyncScope(process.nextTick, process, () => {
         let copy: T;
         try {
           copy = decode(encode(message));
