@@ -7,7 +7,7 @@
 
 const { totalmem } = require("node:os");
 
-/** With half of this, a busy host loses speed. */
+/** The limit of Node 20 and 22. Half of it saves little more, and may cost speed. */
 const FLAG = "--max-semi-space-size=16";
 /** With no more memory than this, V8 chooses no larger size by itself. */
 const SMALL_MACHINE_BYTES = 2 ** 30;
