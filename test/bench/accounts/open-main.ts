@@ -1,10 +1,9 @@
 /** `npm run bench -- open`: deposits in one process, beside SQLite and other builds, in short turns. */
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { command, positive, read } from "../../command.js";
-import { oldBuild } from "../../compat/old-build.js";
-import { commit, ROOT } from "../programs.js";
+import { commit, homeOf, isRelease, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { opened, SQLITE } from "./embedded.js";
 import { pairedTable, runPaired } from "./paired.js";
@@ -23,7 +22,6 @@ const TURN_MS = 100;
 const PEER = "sqlite";
 
 const note = (text: string): void => void process.stderr.write(`bench: ${text}\n`);
-const isRelease = (name: string): boolean => existsSync(join(ROOT, "test", "compat", name, "package.tgz"));
 
 function mistake({ against, blocks }: Flags): string | undefined {
   if (blocks < 2) return "--blocks must be at least 2, or the error is unknown";
@@ -32,7 +30,7 @@ function mistake({ against, blocks }: Flags): string | undefined {
 }
 
 async function systemOf(name: string): Promise<System | undefined> {
-  return name === PEER ? SQLITE : opened(name, isRelease(name) ? (await oldBuild(name)).home : resolve(name));
+  return name === PEER ? SQLITE : opened(name, await homeOf(name));
 }
 
 const flags = read<Flags>(

@@ -11,7 +11,7 @@ import { connect, type ObjectClient } from "../../../nodehost/objects.js";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
-import { application } from "../accounts/drumline-servers.js";
+import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
 import { aligned, shown } from "../accounts/report.js";
 import { ROOT } from "../programs.js";
 
@@ -36,6 +36,7 @@ export async function measureGrowth(accounts: number, under: string): Promise<st
     downAfterMs: DEFAULT_DOWN_AFTER_MS,
     program: join(ROOT, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
+    hostProcess: { env: serverVariablesOf(ROOT) },
   });
   let client: ObjectClient | undefined;
   try {

@@ -13,7 +13,7 @@ import { HostClient } from "../../../shared/client/index.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
 import { eventually } from "../../kit/wait.js";
-import { application } from "../accounts/drumline-servers.js";
+import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
 import { checkSum } from "../accounts/run.js";
 import { caughtUp } from "../repair/run.js";
 import { FixedLoad, type Times } from "./load.js";
@@ -114,6 +114,7 @@ export async function measureSteady(options: SteadyOptions) {
     fixedHostPorts: true,
     program: join(options.home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
+    hostProcess: { env: serverVariablesOf(options.home) },
   });
   const views = new HostViews();
   let client: ObjectClient | undefined;
