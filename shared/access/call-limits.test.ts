@@ -1,7 +1,7 @@
 /** Memory limits of a real grpc-js server, tested with misbehaving clients on loopback. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { type ClientHttp2Session, type ClientHttp2Stream, connect } from "node:http2";
+import { type ClientHttp2Session, type ClientHttp2Stream, connect, createServer } from "node:http2";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import {
@@ -19,6 +19,7 @@ import { createRealEnv } from "../env/real-env.js";
 import { CallMemory } from "../wire/call-memory.js";
 import { callUnary, GRPC_OPTIONS, NODE_HOST_SERVICE, serve } from "../wire/grpc.js";
 import { CallLimits } from "./call-limits.js";
+import { Access, GrpcClient } from "./index.js";
 
 const { propose, read } = NODE_HOST_SERVICE;
 const SERVICE = { propose, read };
@@ -227,4 +228,18 @@ test("a server lets a client send megabytes without waiting, on a stream and on 
   await statusOfRefusal(send(session, read.path, Buffer.alloc(0)));
   assert.equal(session.remoteSettings.initialWindowSize, 8 * MIB);
   assert.ok(Number(session.state.remoteWindowSize) > 7 * MIB);
+});
+
+test("a client grants the same window", async (t) => {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const client = new GrpcClient(`127.0.0.1:${Object(server.address()).port}`, new Access({}));
+  t.after(() => {
+    client.destroy();
+    server.close();
+  });
+  client.getChannel().getConnectivityState(true);
+  const [session] = await once(server, "session");
+  const [settings] = await once(session, "remoteSettings");
+  assert.equal(settings.initialWindowSize, 8 * MIB);
 });

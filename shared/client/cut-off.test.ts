@@ -74,7 +74,10 @@ describe("a client that is cut off", { concurrency: true }, () => {
     it(`needs only one host, which has no replica, ${isSecure ? "with" : "without"} certificates`, async (t) => {
       const world = await CutHosts.open(t, Room, isSecure ? { mutualTls } : {});
       const registry = await world.registry(isSecure ? certificateOf("ann") : {});
-      const drumline = closing(t, new KeyspaceClient(registry, new SlotMap(registry, "main"), HANG_MS, isSecure));
+      const drumline = closing(
+        t,
+        new KeyspaceClient(registry, new SlotMap(registry, "main"), HANG_MS, { isNamed: isSecure }),
+      );
       const shards = closing(t, new ShardClient(registry));
       await drumline.ready();
       const room = drumline.object(Room, "k");

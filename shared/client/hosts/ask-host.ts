@@ -1,10 +1,10 @@
-/** Asks a host which deployment it belongs to, and which replicas it runs. Each question has its own connection. */
+/** Asks a host which deployment it belongs to, and which replicas it runs. */
 import { type Access, GrpcClient } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
-import { CONNECT_MS, Connection } from "./connection.js";
+import { CONNECT_MS, type Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
 
 /** A machine that is off does not refuse connections, so each question about one takes this long. */
@@ -44,11 +44,11 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
 }
 
 /**
- * Asks the host at an address which deployment it belongs to. Resolves to 0 if the host names none. Rejects with an
- * OpError if it does not answer.
+ * Asks a host which deployment it belongs to. Resolves to 0 if the host names none. Rejects with an
+ * OpError if it does not answer. The connection stays open unless `signal` aborts.
  */
-export async function askDeployment(address: string, access: Access, signal: AbortSignal): Promise<number> {
-  const link = new HostLink(new Connection(address, access));
+export async function askDeployment(connection: Connection, signal: AbortSignal): Promise<number> {
+  const link = new HostLink(connection);
   // A signal of its own, because Node warns about many listeners on one.
   const limit = { timeoutMs: CONNECT_MS, signal: AbortSignal.any([signal]) };
   const close = (): void => link.close();
@@ -62,6 +62,5 @@ export async function askDeployment(address: string, access: Access, signal: Abo
     return 0;
   } finally {
     limit.signal.removeEventListener("abort", close);
-    close();
   }
 }

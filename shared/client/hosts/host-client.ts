@@ -115,6 +115,11 @@ export class HostClient {
     return this.#link.connection;
   }
 
+  /** Opens the call stream ahead of the first call. A failure is left to that call. @internal */
+  prepare(): void {
+    this.#link.prepare(limitOf(DEFAULT_TIMEOUT_MS)).catch(() => {});
+  }
+
   /**
    * Proposes bytes, or a string, which is encoded as UTF-8. Resolves when the command is applied on this host. Within a
    * session, each series is applied once.

@@ -28,7 +28,9 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
-import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { ShardClient } from "../shards/shard-client.js";
+import { ShardRegistry } from "../shards/shard-registry.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower } from "./data-calls.js";
@@ -69,8 +71,12 @@ export async function connect(
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }, ownHost), { timeoutMs });
-  const client = new KeyspaceClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
+  const registry = ShardRegistry.create(addresses, new Access({ tls, token }, ownHost));
+  const shards = new ShardClient(registry);
+  await shards.connectDuring(registry.start({ timeoutMs }), addresses);
+  // Not earlier: with a part of the registry, the map could take one of several keyspaces for the only one.
+  const slots = new SlotMap(registry, keyspace);
+  const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
   try {
     await client.ready();
     return client;
@@ -113,7 +119,12 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   #isClosed = false;
 
   /** @internal */
-  constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number, isNamed = false) {
+  constructor(
+    registry: ShardRegistry,
+    slots: SlotMap,
+    timeoutMs: number,
+    { isNamed = false, shards = new ShardClient(registry) },
+  ) {
     const successors = slots.successorsWithin(timeoutMs);
     super({
       successors,
@@ -129,7 +140,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     this.#identity = isNamed ? undefined : { caller: undefined };
     this.#registry = registry;
     this.#slots = slots;
-    this.#shards = new ShardClient(registry);
+    this.#shards = shards;
     this.#shards.locate = slots.locate;
     this.#shards.isRetired = slots.isRetired;
     // Pages share watches on the hosts, which would stay on the shards of the former keyspace.

@@ -262,6 +262,25 @@ export class ShardClient {
     return client;
   }
 
+  /**
+   * Connects to the seeds while the registry starts, which saves the first call three round trips. Closes this client if
+   * the start fails. @internal
+   */
+  async connectDuring(starting: Promise<ShardRegistry>, seeds: readonly string[]): Promise<void> {
+    const early = seeds.map((address) => this.host(address));
+    for (const { connection } of early) connection.client.getChannel().getConnectivityState(true);
+    const { hosts } = await starting.catch((error: unknown) => {
+      this.close();
+      throw error;
+    });
+    // A seed may be another name of a host, or a load balancer.
+    const used = new Set([...hosts.values()].map(({ apiAddress }) => apiAddress));
+    for (const host of early.filter(({ address }) => !used.has(address))) {
+      this.#clients.delete(host.address);
+      host.close();
+    }
+  }
+
   /** Closes the connections to all hosts. */
   close(): void {
     this.#isClosed = true;
@@ -282,7 +301,11 @@ export class ShardClient {
 
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
-    if (!isMove) return;
+    if (!isMove) {
+      // Not earlier, because a call stream names its deployment when it opens.
+      for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
+      return;
+    }
     this.#epoch += 1;
     this.#order = new HostOrder();
     this.#disconnect();

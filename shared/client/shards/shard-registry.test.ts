@@ -1,5 +1,6 @@
 /** How a ShardRegistry follows hosts, and its errors when no host is reachable. See also find-shards.test.ts. */
 import assert from "node:assert/strict";
+import { Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { encodeKvQuery, kvApp, kvBytes } from "../../../nodehost/apps/index.js";
@@ -8,7 +9,7 @@ import { codeIs } from "../../../test/kit/deployment.js";
 import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
-import type { RegistryChange } from "../../types/control.js";
+import type { RegistryChange, RegistryHost } from "../../types/control.js";
 import { type Handlers, NODE_HOST_SERVICE, registryChangeToWire, serve } from "../../wire/index.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 
@@ -128,4 +129,20 @@ test("a message that has waited, as in a frozen process, does not set the time b
   const registry = await openRegistry(t, [host.address]);
   await eventually("the change has arrived", () => registry.revision === 2);
   assert.ok(registry.time() >= timeMs, `${registry.time() - timeMs} ms`);
+});
+
+test("a new client makes all its connections at once, and none for the registry or the first call", async (t) => {
+  const hosts: RegistryHost[] = [];
+  const seeds = [(await restartingHost(t, [{ hosts }])).address, (await restartingHost(t, [{ hosts }])).address];
+  hosts.push(
+    ...seeds.map((apiAddress, i) => ({ hostId: `h${i}`, raftAddress: apiAddress, apiAddress, incarnation: 1 })),
+  );
+  const { mock } = t.mock.method(Socket.prototype, "connect");
+  const registry = ShardRegistry.create(seeds, {});
+  t.after(() => registry.close());
+  const client = clientOf(t, registry);
+  await client.connectDuring(registry.start(PATIENT), seeds);
+  assert.equal(mock.callCount(), 4);
+  for (const address of seeds) await client.host(address).connection.ready(PATIENT.timeoutMs);
+  assert.equal(mock.callCount(), 4);
 });

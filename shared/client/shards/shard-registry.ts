@@ -49,6 +49,8 @@ export class ShardRegistry {
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
   #followed: Connection | undefined;
+  /** The connection of the first host that has answered in this round, which is followed next. */
+  #answered: Connection | undefined;
   /** Ends the pause between two rounds. */
   #hurry: AbortController | undefined;
   readonly #table = new RegistryTable();
@@ -61,7 +63,7 @@ export class ShardRegistry {
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);
     this.#finder = new HostFinder(addresses, {
-      ask: (address) => askDeployment(address, this.access, this.#stop.signal),
+      ask: (address) => this.#ask(address),
       known: () => [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []),
       onError: (error) => {
         this.#lastError = error;
@@ -87,18 +89,27 @@ export class ShardRegistry {
     access: ClientAccess | Access = {},
     options?: ClientCallOptions,
   ): Promise<ShardRegistry> {
+    return await ShardRegistry.create(addresses, access).start(options);
+  }
+
+  /** The first half of `open`: an empty registry. @internal */
+  static create(addresses: readonly string[], access: ClientAccess | Access): ShardRegistry {
     if (addresses.length === 0)
       throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address was given, expected at least one host:port");
-    const registry = new ShardRegistry(addresses, access);
-    registry.#check.names(options);
-    const isOpen = new Promise<void>((resolve, reject) => void registry.#follow(resolve, reject));
+    return new ShardRegistry(addresses, access);
+  }
+
+  /** The second half of `open`. @internal */
+  async start(options?: ClientCallOptions): Promise<ShardRegistry> {
+    this.#check.names(options);
+    const isOpen = new Promise<void>((resolve, reject) => void this.#follow(resolve, reject));
     try {
       await within(isOpen, options);
     } catch (error) {
-      registry.close();
-      throw isOpError(error) && error.code === "DL_ERR_TIMEOUT" ? registry.#lastError : error;
+      this.close();
+      throw isOpError(error) && error.code === "DL_ERR_TIMEOUT" ? this.#lastError : error;
     }
-    return registry;
+    return this;
   }
 
   /** Revision of the masters' registry. Grows with their decisions, but not with leader changes. */
@@ -207,7 +218,25 @@ export class ShardRegistry {
   close(): void {
     this.#stop.abort();
     this.hurry();
+    this.#takeAnswered()?.close();
     this.#table.close();
+  }
+
+  async #ask(address: string): Promise<number> {
+    const connection = new Connection(address, this.access);
+    try {
+      const deploymentId = await askDeployment(connection, this.#stop.signal);
+      if (this.#followed === undefined && !this.#stop.signal.aborted) this.#answered ??= connection;
+      return deploymentId;
+    } finally {
+      if (this.#answered !== connection) connection.close();
+    }
+  }
+
+  #takeAnswered(): Connection | undefined {
+    const connection = this.#answered;
+    this.#answered = undefined;
+    return connection;
   }
 
   /** Calls `onCurrent` when everything that a host knows is known here, too. */
@@ -225,6 +254,7 @@ export class ShardRegistry {
       } catch (error) {
         onConflict(error);
       }
+      this.#takeAnswered()?.close();
       this.#hurry = new AbortController();
       if (signal.aborted) return;
       await Promise.all([sleep(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), sleep(pauseMs, this.#hurry.signal)]);
@@ -240,12 +270,13 @@ export class ShardRegistry {
     const leave = (): void => left.abort();
     this.#stop.signal.addEventListener("abort", leave);
     let connection: Connection | undefined;
+    let release: (() => void) | undefined;
     let hasAnswered = false;
     try {
-      connection = new Connection(address, this.access, () => {
-        // Connecting has a time limit of its own.
-        if (hasAnswered) leave();
-      });
+      if (this.#answered?.address !== address) this.#takeAnswered()?.close();
+      connection = this.#takeAnswered() ?? new Connection(address, this.access);
+      // Connecting has a time limit of its own.
+      release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
       for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
         const change = registryChangeFromWire(sent);
@@ -274,6 +305,7 @@ export class ShardRegistry {
     } finally {
       this.#stop.signal.removeEventListener("abort", leave);
       this.#followed = undefined;
+      release?.();
       connection?.close();
     }
     return state.isCurrent;
