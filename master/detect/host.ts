@@ -7,7 +7,7 @@ import { backoffMs } from "../../shared/codec/backoff.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
 import type { DetectTiming } from "./timing.js";
-import type { HostState, Inquiry, Liveness, RegisteredHost } from "./types.js";
+import { type HostState, type Inquiry, type Liveness, RECENT_REPORTS, type RegisteredHost } from "./types.js";
 
 /**
  * stale: the report is from an older start, an older copy of the directory, or a replaced data set. cloned: it is from
@@ -43,6 +43,8 @@ export class TrackedHost {
   missing: ReadonlySet<Target> = new Set();
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
+  /** The same from its last `RECENT_REPORTS` reports. */
+  recentContacts: readonly (readonly PeerContact[])[] = [];
   /** Why its peers cannot reach it since this start; empty = they can, or none has tried. */
   isolation = "";
   /** Effective time since which this start has been reporting without a long silence. */
@@ -169,6 +171,7 @@ export class TrackedHost {
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];
+    this.recentContacts = [...this.recentContacts.slice(1 - RECENT_REPORTS), this.contacts];
   }
 
   /** True if it was Down several times in a row. It is then avoided for longer than after a single silence. */

@@ -19,6 +19,7 @@ export {
   type Inquiry,
   type Liveness,
   type Mode,
+  RECENT_REPORTS,
   type RegisteredHost,
   registeredHosts,
 } from "./types.js";

@@ -19,6 +19,7 @@ import {
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
+import { networkNotes } from "./network-notes.js";
 import { protectionOf } from "./protection.js";
 import { liveShardCount, type ShardCounts, stallLines } from "./shard-views.js";
 
@@ -63,6 +64,7 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     shardsUnavailable: counts?.unavailable ?? 0,
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     heapNotes: leading === undefined ? [] : heapNotes(leading.view, leading.plan),
+    networkNotes: networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
     featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),

@@ -16,16 +16,16 @@ import { given } from "../common/words.js";
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
   const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
-  const { stalledReplicas = [], heapNotes = [] } = status;
+  const { stalledReplicas = [], heapNotes = [], networkNotes = [] } = status;
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
-    output.object({ ...rest, ...counts, ...levels, ...details, heapNotes, masters });
+    output.object({ ...rest, ...counts, ...levels, ...details, heapNotes, networkNotes, masters });
     return;
   }
-  await output.learnNames([status.reason, stalledReplicas, heapNotes]);
+  await output.learnNames([status.reason, stalledReplicas, heapNotes, networkNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   const why = reason === "" ? "" : `: ${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
@@ -45,6 +45,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   output.line(`shards     ${shards}: ${mode === "following" ? "their state is known to a leader only" : known}`);
   for (const line of stalledReplicas) output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const note of heapNotes) output.line(`memory     ${output.paint("yellow", output.named(note))}`);
+  for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);
   for (const keyspace of status.keyspaces) showObjects(output, keyspace);
   output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
   await showProtection(output, status);
