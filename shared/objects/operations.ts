@@ -143,7 +143,12 @@ export interface ExportPage {
   readonly exact?: boolean;
   /** The client can read versions and seeds of timers and alarms, and versions of rows. Those before version 0.4 cannot. */
   readonly withStamps?: boolean;
+  /** Limits of the answer in place of those of `PAGE`, up to `EXPORT_PAGES_MAX` times these. Hosts before 0.5 ignore them. */
+  readonly records?: number;
+  readonly bytes?: number;
 }
+
+export const EXPORT_PAGES_MAX = 8;
 
 /** An alarm, message, timer or effect that has thrown, and runs again. */
 export interface FailingTask {
@@ -400,7 +405,7 @@ export type EncodedInspection = Omit<
 /** Maximum number of outcomes in an entry: a position is one byte. */
 export const OUTCOMES_MAX = 255;
 /** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
-export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1 } as const;
+export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
 
 /** Names alarms, messages, timers and effects. A field that is left out matches all. */
 export interface TaskSelection {
@@ -543,11 +548,13 @@ export const OPERATIONS = {
   /** An empty page is the last. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
-    parse: fields(({ type, after, exact, withStamps }) => ({
+    parse: fields(({ type, after, exact, withStamps, records = PAGE.records, bytes = PAGE.bytes }) => ({
       type: nameOf(type),
       after: text(after),
       exact: exact === true,
       withStamps: withStamps === true,
+      records: countOf(records, "the records of a page", EXPORT_PAGES_MAX * PAGE.records),
+      bytes: countOf(bytes, "the bytes of a page", EXPORT_PAGES_MAX * PAGE.bytes),
     })),
   }),
   /** The next rows of a large collection. An empty page is the last. `version` is that in the object's record. */

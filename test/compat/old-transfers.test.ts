@@ -1,4 +1,4 @@
-/** Exports, imports and cursors between 0.3 and the present source, in both directions. */
+/** Exports, imports and cursors between earlier releases and the present source, in both directions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as server from "../../deploy/server/index.js";
@@ -6,7 +6,7 @@ import * as objects from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { oldBuild } from "./old-build.js";
+import { oldBuild, PREVIOUS } from "./old-build.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const ROWS = 4_100;
@@ -53,3 +53,33 @@ test("clients of 0.3 and of today read each other's exports", async (t) => {
   assert.match(warnings.join("\n"), /^record 1: replacing room "a" deletes its 4100 rows of messages[^\n]*$/);
   assert.deepEqual(await all(now.follow(Room, "a", "messages", { after: cursor, untilRemoved: true })), []);
 });
+
+/** Enough objects for several pages in each shard, and one collection of many pages whose last row is the largest. */
+function manyRecords(): objects.ObjectRecord[] {
+  const rooms = Array.from({ length: 2_000 }, (_, i) => ({ type: "room", key: `${i}`, state: { i } }));
+  const rows = Array.from({ length: 200 }, (_, i) => ({ key: i + 1, value: "x".repeat(i < 199 ? 40_000 : 1e6) }));
+  return [...rooms, { type: "room", key: "large", state: {}, collections: { messages: { rows } } }];
+}
+
+for (const hosts of ["the release before", "today"]) {
+  test(`on hosts of ${hosts}, clients of both read the same records, keys and rows in the same order`, async (t) => {
+    const old = await oldBuild(PREVIOUS);
+    const [{ open }, library] = hosts === "today" ? [server, objects] : [await old.server(), await old.objects()];
+    const host = await open({ objects: [defineRoom(library)], data: await tempDir(), shards: 5, ...PATIENT });
+    t.after(() => host.close());
+    const then = await (await old.objects()).connect(host.addresses.api, PATIENT);
+    const now = await objects.connect(host.addresses.api, PATIENT);
+    t.after(() => [then, now].map((client) => client.close()));
+    const readAll = async (client: objects.ObjectClient) => {
+      const rows: unknown[] = [];
+      for await (const row of client.follow("room", "large", "messages")) if (rows.push({ ...row }) === 200) break;
+      return { rows, keys: await all(client.keys("room")), records: await all(client.export()) };
+    };
+    assert.deepEqual(await now.import(manyRecords()), { imported: 2_001, skipped: 0 });
+    const read = await readAll(then);
+    assert.equal(read.keys.length, 2_001);
+    assert.deepEqual(await readAll(now), read);
+    assert.deepEqual(await then.import(read.records, { replace: true }), { imported: 2_001, skipped: 0 });
+    assert.deepEqual(await readAll(now), read);
+  });
+}

@@ -140,6 +140,7 @@ const REAL_TIME = new Map([
   ["shared/client/hosts/liveness.ts", "runs in applications, over real connections"],
   ["shared/client/masters/master-link.ts", "runs in applications, over real connections"],
   ["shared/client/objects/find-wait.ts", "runs in applications, over real connections"],
+  ["shared/client/objects/page-window.ts", "runs in applications, over real connections"],
   ["shared/client/objects/call-ids.ts", "sets until when hosts accept a call"],
   ["shared/client/masters/calls.ts", "runs in applications, over real connections"],
   ["shared/client/masters/views.ts", "writes the time for people"],

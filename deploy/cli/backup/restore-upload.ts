@@ -1,11 +1,14 @@
 /** Sends an export to a host in pieces, so that a restore needs no shared file system. */
 import type { ExportDescription } from "../../../nodehost/backups.js";
 import { ExportClient } from "../../../shared/client/hosts/export-client.js";
+import { PageWindow } from "../../../shared/client/objects/page-window.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Call } from "../common/call.js";
 
 const PIECE_MS = 60_000;
+/** Each request costs a round trip, so on a long line it carries up to this many pieces. */
+const PIECES_MAX = 8;
 
 export interface Upload {
   readonly apiAddress: string;
@@ -23,12 +26,15 @@ export async function upload(
   const { shardId } = description;
   if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);
   const host = new ExportClient(apiAddress, access);
-  const piece = new Uint8Array(LIMITS.backupPieceBytes);
+  const window = new PageWindow(PIECES_MAX, 3);
+  let piece = new Uint8Array(LIMITS.backupPieceBytes);
   let offset = 0;
   let filled = 0;
   const flush = async (text: string): Promise<void> => {
     const data = piece.subarray(0, filled);
-    await host.upload({ shardId, offset, data, description: text }, Math.max(timeoutMs, PIECE_MS));
+    const sent = host.upload({ shardId, offset, data, description: text }, Math.max(timeoutMs, PIECE_MS));
+    await window.carry(window.size, sent);
+    piece = new Uint8Array(window.size * LIMITS.backupPieceBytes);
     offset += filled;
     filled = 0;
   };

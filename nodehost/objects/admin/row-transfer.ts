@@ -35,15 +35,13 @@ import {
   withVersion,
 } from "../state/stored-object.js";
 
-const PAGE_ROWS = 4_096;
-
 /** The collections of an object, with the rows of those that fit into one page together. */
 export function exportedCollections(machine: ShardMachine, stored: Stored, withVersions: boolean): EncodedCollection[] {
   const version = withVersions ? stored.version : undefined;
   let bytes = 0;
   return (stored.refs?.collections ?? []).map(({ name, id, size, last }) => {
     const rows =
-      size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, stored, { name, id }, { from: "", version });
+      size > PAGE.rows || bytes >= PAGE.bytes ? [] : pageOfRows(machine, stored, { name, id }, { from: "", version });
     bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
     return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };
   });
@@ -73,7 +71,7 @@ function pageOfRows(
   const migrates = definitions.get(stored.type)?.collections?.[name]?.migrate !== undefined;
   const rows: EncodedRow[] = [];
   let bytes = 0;
-  for (const key of data.rowKeys(id, { from }, PAGE_ROWS)) {
+  for (const key of data.rowKeys(id, { from }, PAGE.rows)) {
     const text = data.row(id, key) ?? "";
     const own = versionOfRow(text, baseVersionOf(stored));
     if (version === undefined && migrates && own !== stored.version) {

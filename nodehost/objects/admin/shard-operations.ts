@@ -370,12 +370,13 @@ function failingOf(task: Task): FailingTask {
   };
 }
 
-function pageOf(machine: ShardMachine, { type, after, exact, withStamps = false }: ExportPage): EncodedRecord[] {
+function pageOf(machine: ShardMachine, page: ExportPage): EncodedRecord[] {
+  const { type, after, exact, withStamps = false } = page;
   const records: EncodedRecord[] = [];
   let bytes = 0;
-  for (const key of machine.keys(type, after, PAGE.records)) {
+  for (const key of machine.keys(type, after, page.records ?? PAGE.records)) {
     const stored = machine.find(type, key);
-    if (stored === undefined || bytes >= PAGE.bytes) break;
+    if (stored === undefined || bytes >= (page.bytes ?? PAGE.bytes)) break;
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored, withStamps);

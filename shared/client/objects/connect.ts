@@ -33,16 +33,17 @@ import { ShardClient } from "../shards/shard-client.js";
 import { ShardRegistry } from "../shards/shard-registry.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
-import { finders, follower } from "./data-calls.js";
+import { finders, follower, readingAhead } from "./data-calls.js";
 import { callerOfExists, existsFor, isListed } from "./exists.js";
 import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
 import type { Links } from "./inspect.js";
 import type { ObjectClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
+import { PageWindow } from "./page-window.js";
 import { Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
-import { askEach, pagesOfEach, type Successors } from "./successors.js";
+import { askEach, pagesReadAhead, type Successors } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -228,12 +229,17 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs));
+    const window = new PageWindow();
     const read = async (shardId: ShardId, after: string | undefined) => {
       const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
-      const page = await this.#shards.listObjects(listing, limit);
+      const page = await window.carry(1, this.#shards.listObjects(listing, limit));
       return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
     };
-    for await (const keys of pagesOfEach(this.#successors, shardIds, read)) yield* keys;
+    for await (const keys of pagesReadAhead(this.#successors, shardIds, read, window)) {
+      // The page may have been read before the signal came.
+      if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
+      yield* keys;
+    }
   }
 
   find<
@@ -266,7 +272,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     const caller = callerIn(options);
     const shardOf = (of: string) => this.#shardOf(of);
     const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
-    const transport = follower(route, shardOf);
+    const transport = readingAhead(follower(route, shardOf));
     const rows = followIn(transport, followed, positionOf(options, ["caller"]), { hasEnded: () => this.#isClosed });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }

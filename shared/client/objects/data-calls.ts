@@ -7,6 +7,7 @@ import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
+import { ReadAhead } from "./page-window.js";
 import { askEach, NO_SUCCESSORS } from "./successors.js";
 
 /** Reaches the shards of one keyspace. */
@@ -47,5 +48,20 @@ export function follower(route: DataRoute, shardOf: (key: string) => Promise<Sha
     async *watch(query, signal) {
       yield* route.watch(await shardOf(query.key), encodeWatchQuery({ ...query, caller }), signal);
     },
+  };
+}
+
+/** For one reader in a client. A gateway does not read ahead, because it would hold the pages of all its slow readers. */
+export function readingAhead({ page, watch }: FollowTransport): FollowTransport {
+  const ahead = new ReadAhead<FollowedPage>();
+  return {
+    page(request, signal) {
+      if (request.last !== undefined) return page(request, signal);
+      // A signal for each, because Node warns about many listeners on one.
+      return ahead.page(request.after, (after) =>
+        page({ ...request, after }, after === request.after ? signal : AbortSignal.any([signal])),
+      );
+    },
+    watch,
   };
 }

@@ -17,6 +17,7 @@ import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js"
 import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { PageWindow, ReadAhead } from "./page-window.js";
 import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
@@ -25,6 +26,8 @@ const HELD_BYTES_MAX = 64 * 1024 * 1024;
 const ROW_BYTES = 200;
 /** Collections that are staged at the same time, so that their entries share writes to the disk. */
 const STAGED_AT_ONCE = 32;
+/** Pages in one staged part. With a last row of 1 MiB, they still fit into a log entry. */
+const PART_PAGES_MAX = 10;
 
 /**
  * Yields the records of one object. The last record counts the content of the earlier records, because the object may
@@ -43,11 +46,10 @@ export async function* recordsOf(
   }
   const separateRows = new Map<string, number>();
   const { type, key, version } = encoded;
-  for (const { name: collection, isLarge } of collections ?? []) {
-    for (let after: RowKey | undefined; isLarge === true; ) {
-      const rows: readonly EncodedRow[] = await operate(shardId, "rows", { type, key, collection, after, version });
-      after = rows.at(-1)?.[0];
-      if (after === undefined) break;
+  for (const { name: collection, isLarge, last } of collections ?? []) {
+    if (isLarge !== true) continue;
+    const read = (after: RowKey | undefined) => operate(shardId, "rows", { type, key, collection, after, version });
+    for await (const rows of readRows(read, last)) {
       separateRows.set(collection, (separateRows.get(collection) ?? 0) + rows.length);
       yield { type, key, collection, rows: rows.map(decodeRow) };
     }
@@ -61,6 +63,31 @@ export async function* recordsOf(
     ...(separateRows.size > 0 && { separateRows: Object.fromEntries(separateRows) }),
     ...(separateTimers > 0 && { separateTimers }),
   };
+}
+
+/**
+ * Yields the pages of a large collection. Only the rows up to `last` have keys that can be guessed. Guessed pages overlap,
+ * so the rows are cut anew where a host cuts them, and the records of an export do not depend on the network.
+ */
+async function* readRows(read: (after: RowKey | undefined) => Promise<readonly EncodedRow[]>, last: number) {
+  const numbered = async (after: number) => {
+    const rows = await read(after);
+    const end = rows.at(-1)?.[0];
+    return { rows, last, upTo: typeof end === "number" ? end : Number.POSITIVE_INFINITY };
+  };
+  const ahead = new ReadAhead<Awaited<ReturnType<typeof numbered>>>();
+  let [page, bytes]: [EncodedRow[], number] = [[], 0];
+  let rows = await read(undefined);
+  for (let after = rows.at(-1)?.[0]; after !== undefined; after = rows.at(-1)?.[0]) {
+    for (const row of rows) {
+      bytes += sizeOfRow(row);
+      if (page.push(row) < PAGE.rows && bytes < PAGE.bytes) continue;
+      yield page;
+      [page, bytes] = [[], 0];
+    }
+    rows = typeof after === "number" ? (await ahead.page(after, numbered)).rows : await read(after);
+  }
+  if (page.length > 0) yield page;
 }
 
 function decodeRow([key, value, version]: EncodedRow): Row {
@@ -106,7 +133,7 @@ interface Acceptance {
 
 /**
  * The rows of one pass over the records of an import. Those in separate records wait here and travel with their object,
- * because staging costs a log entry. They are staged if they fill a page, or the memory.
+ * because staging costs a log entry. They are staged if they fill the window, or the memory.
  */
 export class RowImport {
   readonly #operate: Operate;
@@ -117,6 +144,8 @@ export class RowImport {
   /** The collections that have rows in memory. */
   readonly #held = new Set<Gathered>();
   #heldBytes = 0;
+  /** A shard ignores a part that overtakes another one. So a whole window travels as one part. */
+  readonly #window = new PageWindow(PART_PAGES_MAX, 3);
   readonly #acceptances = new Map<string, Acceptance>();
   /** The versions of rows that a shard has accepted for a type. */
   readonly #versions = new Set<string>();
@@ -138,7 +167,7 @@ export class RowImport {
     if (!isStorable) throw refusal;
     const gathered = this.#gathered(target, collection, place);
     await this.#add(gathered, rows === null ? [] : rows);
-    if (gathered.bytes >= PAGE.bytes) await this.#stage(gathered);
+    if (gathered.bytes >= this.#window.size * PAGE.bytes) await this.#stage(gathered);
     while (this.#heldBytes > HELD_BYTES_MAX) {
       const oldest: Gathered[] = [];
       for (const held of this.#held) if (oldest.push(held) === STAGED_AT_ONCE) break;
@@ -261,13 +290,14 @@ export class RowImport {
 
   async #stage(gathered: Gathered): Promise<void> {
     const { shardId, type, key, name: collection } = gathered;
-    for (const rows of pagesOf(this.#take(gathered))) {
+    for (const { rows, bytes } of partsOf(this.#take(gathered), this.#window)) {
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
       // The record of the object decides whether a collection that the definition lacks is taken.
       // Hosts ignore the key. After a split it leads to the shard that needs the rows (import-route.ts).
       const staged = { type, key, collection, id, part, rows, isRetired: true as const };
-      await this.#operate(shardId, "stage", staged);
+      // A short part tells nothing about the line.
+      await this.#window.carry(Math.floor(bytes / PAGE.bytes), this.#operate(shardId, "stage", staged));
       gathered.staged.parts += 1;
     }
   }
@@ -289,13 +319,14 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
   return [...stated.keys()];
 }
 
-function* pagesOf(rows: readonly EncodedRow[]): Generator<readonly EncodedRow[]> {
+/** A part may exceed the window by a page, so that the rows which have just filled the window leave no small rest. */
+function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
   let start = 0;
   let bytes = 0;
   for (const [at, row] of rows.entries()) {
     bytes += sizeOfRow(row);
-    if (bytes < PAGE.bytes && at < rows.length - 1) continue;
-    yield rows.slice(start, at + 1);
+    if (bytes < (window.size + 1) * PAGE.bytes && at < rows.length - 1) continue;
+    yield { rows: rows.slice(start, at + 1), bytes };
     start = at + 1;
     bytes = 0;
   }

@@ -4,6 +4,7 @@
  */
 import { hasReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
+import type { PageWindow } from "./page-window.js";
 
 /**
  * Takes the error of a request to a shard. If the shard was split, resolves to those that have its slots now, in the
@@ -58,5 +59,35 @@ export async function* pagesOfEach<Page, Position>(
       yield paged.page;
       from = paged.next;
     } while (from !== undefined);
+  }
+}
+
+/** Shards that are read at once, and the answers that each may hold. Most shards end with an empty answer. */
+export const SHARDS_AHEAD = 4;
+const ANSWERS_AHEAD = 2;
+
+/**
+ * Yields the same pages as `pagesOfEach`, in the same order, but asks for the next ones early: in this shard, and in the
+ * following ones. With a window of one page it reads nothing ahead. An error is thrown in the place of its page.
+ */
+export async function* pagesReadAhead<Page, Position>(
+  successors: Successors,
+  shardIds: readonly ShardId[],
+  read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
+  window: PageWindow,
+): AsyncGenerator<Page> {
+  const shards = shardIds.map((shardId) => ({
+    pages: pagesOfEach(successors, [shardId], read),
+    asked: [] as Promise<IteratorResult<Page>>[],
+  }));
+  while (shards.length > 0) {
+    for (const { pages, asked } of shards.slice(0, Math.min(SHARDS_AHEAD, window.size))) {
+      // A generator queues the calls of `next`, so a shard has one request at a time.
+      while (asked.length < Math.min(ANSWERS_AHEAD, window.size)) asked.push(pages.next());
+      for (const answer of asked) answer.catch(() => {});
+    }
+    const answer = await shards[0]?.asked.shift();
+    if (answer?.done === false) yield answer.value;
+    else shards.shift();
   }
 }

@@ -236,4 +236,18 @@ test("an import warns once of objects that have expired already", async () => {
   assert.deepEqual(warnings, []);
   await load([room("a"), room("b", { expireAt: 1 }), room("c", { expireAt: 2 })]);
   assert.match(warnings.join("\n"), /^record 2: expireAt has passed[^\n]*$/);
+test("an export that reads ahead has each row once, in records that are the pages of the host", async () => {
+  const { shards, load, dump } = open();
+  const keys = [...Array.from({ length: 150 }, (_, i) => (i * i) / 2 - 500), ..."abcdefghijklmnopqrstuvwxyz"];
+  const rows = keys.map((key, i): [number | string, string] => [key, "x".repeat((i * 7_919) % 40_000)]);
+  await load([rowsOf("a", ...rows), room("a")]);
+  const exported = (await dump()).flatMap(({ rows }) => (rows === undefined ? [] : [rows.map(({ key }) => key)]));
+  assert.deepEqual(exported.flat(), keys);
+  for (const [at, record] of exported.entries()) {
+    const request = { type: "room", key: "a", collection: "messages", after: exported[at - 1]?.at(-1), version: 1 };
+    assert.deepEqual(
+      record,
+      (await shards.operate(1, "rows", request)).map(([key]) => key),
+    );
+  }
 });

@@ -8,6 +8,7 @@ import { checkState, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
+  EXPORT_PAGES_MAX,
   type ObjectRecord,
   type ObjectShardStatus,
   type Operate,
@@ -19,10 +20,11 @@ import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { PageWindow } from "./page-window.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
 import { lossesOf, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
-import { NO_SUCCESSORS, pagesOfEach } from "./successors.js";
+import { NO_SUCCESSORS, pagesReadAhead, SHARDS_AHEAD } from "./successors.js";
 import { checkProvenance, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
@@ -70,18 +72,45 @@ export async function* exportShards(
 ): AsyncGenerator<ObjectRecord> {
   const typesOf = async (shardId: ShardId): Promise<string[]> =>
     only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects).sort() : [only];
+  const window = new PageWindow();
+  const readRecords = recordReader(operate, window);
   const read = async (shardId: ShardId, from: ExportPosition | undefined) => {
     const { types, after } = from ?? { types: await typesOf(shardId) };
     const [type, ...others] = types;
-    const records =
-      type === undefined ? [] : await operate(shardId, "export", { type, after, exact: true, withStamps: true });
+    const records = type === undefined ? [] : await readRecords(shardId, type, after);
     const next: ExportPosition = records.length > 0 ? { types, after: records.at(-1)?.key } : { types: others };
     return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
   };
-  for await (const { shardId, records } of pagesOfEach(successors, shardIds, read)) {
+  for await (const { shardId, records } of pagesReadAhead(successors, shardIds, read, window)) {
     // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
     for (const record of records) yield* recordsOf(operate, shardId, record);
   }
+}
+
+/**
+ * Only an answer tells where the next one begins, so a request asks for all pages that the window has free. `window` counts
+ * pages by their records. Pages of small objects do not show that the line carries as many large ones, so bytes have a
+ * window of their own.
+ */
+function recordReader(operate: Operate, window: PageWindow) {
+  const byBytes = new PageWindow();
+  const freeIn = ({ free }: PageWindow, least: number): number => Math.max(least, Math.min(free, EXPORT_PAGES_MAX));
+  const weightOf = (records: readonly EncodedRecord[]): number =>
+    records.reduce((sum, record) => sum + record.state.length + sizeOfParts(record), 0) / PAGE.bytes;
+  let heaviest = 0;
+  const pagesIn = (records: readonly EncodedRecord[]): number => {
+    heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
+    // An answer has at least one object, however large. Unless the line carries several, shards are read one by one.
+    return byBytes.size < SHARDS_AHEAD * heaviest ? 1 / SHARDS_AHEAD : Math.max(1, records.length / PAGE.records);
+  };
+  return (shardId: ShardId, type: string, after: string | undefined) => {
+    // A shard that is read ahead on a full line gets a part of a page.
+    const [pages, weight] = [freeIn(window, 1), freeIn(byBytes, 1 / 4)];
+    const limits = { records: Math.floor(pages * PAGE.records), bytes: Math.floor(weight * PAGE.bytes) };
+    const page = { type, after, exact: true, withStamps: true, ...limits };
+    const answer = byBytes.carry(weight, operate(shardId, "export", page), weightOf);
+    return window.carry(pages, answer, pagesIn);
+  };
 }
 
 export function exportShard(
@@ -143,7 +172,12 @@ interface PassParts extends ImportTarget {
   readonly onWarning: ((text: string) => void) | undefined;
 }
 
-/** One pass over the records. */
+/**
+ * One pass over the records. Pages for several shards are written at once.
+ *
+ * Invariants: a shard gets its pages one at a time, in the order of their records. No page is sent after one has failed,
+ * and the pass ends only when all pages have ended, so that its counts are final.
+ */
 class Pass {
   readonly #parts: PassParts;
   readonly #rows: RowImport;
@@ -160,8 +194,11 @@ class Pass {
   #untold = 0;
   #total = 0;
   #imported = 0;
-  /** Number of records in the page that is being written. */
-  #writing = 0;
+  readonly #window = new PageWindow();
+  /** The page that each shard is writing. These promises never reject. */
+  readonly #writing = new Map<ShardId, Promise<void>>();
+  /** The errors of pages. `unsure` counts the records that may have been written all the same. */
+  readonly #failures: { readonly error: unknown; readonly unsure: number }[] = [];
 
   constructor(parts: PassParts) {
     this.#parts = parts;
@@ -174,6 +211,7 @@ class Pass {
     let position = 0;
     try {
       for await (const given of records) {
+        this.#checkPages();
         position += 1;
         const place = this.#parts.placeOf(position);
         const entry = await this.#read(given, place).catch((error) => Promise.reject(reworded(error, place)));
@@ -181,12 +219,14 @@ class Pass {
       }
       this.#rows.end((what) => this.#objects.has(what));
       this.#timers.end((what) => this.#objects.has(what));
-      for (const shardId of this.#pages.keys()) await this.#flush(shardId);
+      await this.#flushAll();
       this.#looksForLosses = false;
       for (const entry of this.#postponed.entries) await this.#add(entry);
-      for (const shardId of this.#pages.keys()) await this.#flush(shardId);
+      await this.#flushAll();
     } catch (error) {
-      throw this.#withCount(error);
+      await Promise.all(this.#writing.values());
+      // The records of a page come before the record that was just read.
+      throw this.#withCount(this.#failures[0]?.error ?? error);
     } finally {
       if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
     }
@@ -294,9 +334,22 @@ class Pass {
     if (isAlone) await this.#flush(shardId);
   }
 
+  async #flushAll(): Promise<void> {
+    for (const shardId of this.#pages.keys()) await this.#flush(shardId);
+    await Promise.all(this.#writing.values());
+    this.#checkPages();
+  }
+
+  #checkPages(): void {
+    for (const { error } of this.#failures) throw error;
+  }
+
+  /** Resolves when the open page of the shard is on its way. */
   async #flush(shardId: ShardId): Promise<void> {
     const { entries: all = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
+    await this.#writing.get(shardId);
+    while (this.#writing.size > 0 && this.#window.free < pagesOf(all)) await Promise.race(this.#writing.values());
     const losses = (await this.#mayHaveLosses(shardId)) ? await lossesOf(this.#parts, shardId, all) : [];
     const entries = all.filter((entry, at) => {
       const loss = losses[at];
@@ -305,13 +358,28 @@ class Pass {
     });
     const [first] = entries;
     if (first === undefined) return;
-    const before = this.#imported;
-    await this.#write(first, entries);
-    const { type, key } = first.record;
-    for (const timers of this.#imported > before ? first.later : []) {
-      await this.#parts.operate(shardId, "setTimers", { type, key, timers }).catch((error: unknown) => {
-        throw reworded(error, `${first.place} is written, but lacks some of its timers`);
-      });
+    this.#checkPages();
+    this.#writing.set(shardId, this.#send(first, entries));
+  }
+
+  async #send(first: Entry, entries: readonly Entry[]): Promise<void> {
+    const { shardId, record, later } = first;
+    let unsure = entries.length;
+    try {
+      const written = await this.#write(first, entries);
+      this.#imported += written;
+      unsure = 0;
+      for (const timers of written > 0 ? later : []) {
+        await this.#parts
+          .operate(shardId, "setTimers", { type: record.type, key: record.key, timers })
+          .catch((error) => {
+            throw reworded(error, `${first.place} is written, but lacks some of its timers`);
+          });
+      }
+    } catch (error) {
+      this.#failures.push({ error, unsure: isOpError(error) && error.outcome === "unknown" ? unsure : 0 });
+    } finally {
+      this.#writing.delete(shardId);
     }
   }
 
@@ -323,17 +391,17 @@ class Pass {
     return true;
   }
 
-  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<void> {
+  /** Resolves to the number of objects that were written. */
+  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<number> {
     const records = entries.map(({ record }) => record);
-    this.#writing = records.length;
+    const { writes, write } = this.#parts;
     try {
-      if (this.#parts.writes) this.#imported += await this.#parts.write(shardId, records);
-      else await this.#askShard(shardId, records);
+      const written = writes ? write(shardId, records) : this.#askShard(shardId, records).then(() => 0);
+      return await this.#window.carry(pagesOf(entries), written);
     } catch (error) {
       const wrong = isInvalid(error) ? await this.#firstRefused(entries) : undefined;
       throw reworded(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
     }
-    this.#writing = 0;
   }
 
   /** A host refuses a page as a whole, at its first wrong record. */
@@ -347,8 +415,10 @@ class Pass {
 
   #withCount(error: unknown): unknown {
     if (!isOpError(error)) return error;
-    const { outcome } = error;
-    const unsure = outcome === "unknown" && this.#writing > 0 ? `, and perhaps the ${this.#writing} of this page` : "";
+    const [own = 0, ...others] = this.#failures.map(({ unsure }) => unsure);
+    const more = others.reduce((sum, records) => sum + records, 0);
+    const pages = [own > 0 ? `the ${own} of this page` : [], more > 0 ? `${more} of other pages` : []].flat();
+    const unsure = pages.length > 0 ? `, and perhaps ${pages.join(" and ")}` : "";
     const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
     return copyError(error, { detail: `${detailOf(error)}; ${count} imported${unsure}`, cause: error });
   }
@@ -378,6 +448,10 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   );
   const alarm = wakeAt !== null && { wakeAt, ...(wakeVersion && { wakeVersion }), ...(wakeSeed && { wakeSeed }) };
   return { type, key, ...states, ...(version !== null && { version }), ...alarm };
+}
+
+function pagesOf(entries: readonly Entry[]): number {
+  return entries.reduce((sum, { bytes }) => sum + bytes, 0) / PAGE.bytes;
 }
 
 function isInvalid(error: unknown): boolean {

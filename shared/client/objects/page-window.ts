@@ -1,0 +1,120 @@
+/**
+ * How many pages of a transfer are under way at once. One page per round trip leaves a long line empty. Too many wait
+ * in a queue, and the client's small calls wait behind them. So, as in TCP Vegas, the window grows while requests take
+ * nearly as little time as the fastest one, and shrinks otherwise. On a quick or a thin line it stays small.
+ */
+
+/** Bounds the memory of a transfer: 8 MiB, unless single rows or objects are larger than a page. */
+const PAGES_MAX = 32;
+/** After a slower request, a larger window could pass the time limit of an attempt. */
+const SLOW_MS = 500;
+
+export class PageWindow {
+  readonly #max: number;
+  readonly #tolerance: number;
+  #size = 1;
+  #underWay = 0;
+  #moved = 0;
+  #shortestMs = Number.POSITIVE_INFINITY;
+
+  /** The window shrinks if a request takes longer than `tolerance` times the shortest. */
+  constructor(max = PAGES_MAX, tolerance = 2) {
+    this.#max = max;
+    this.#tolerance = tolerance;
+  }
+
+  get size(): number {
+    return Math.floor(this.#size);
+  }
+
+  /** The pages that the requests of `carry` leave free. */
+  get free(): number {
+    return this.#size - this.#underWay;
+  }
+
+  /** Times a request that was just made. `movedBy` counts the pages of an answer that may be shorter than `pages`. */
+  async carry<T>(pages: number, request: Promise<T>, movedBy: (answer: T) => number = () => pages): Promise<T> {
+    const end = this.begin();
+    this.#underWay += pages;
+    const answer = await request.finally(() => {
+      this.#underWay -= pages;
+    });
+    end(movedBy(answer));
+    return answer;
+  }
+
+  /** Begins to time a request. The returned function ends that, and takes the number of pages that were moved. */
+  begin(): (pages: number) => void {
+    const [beganMs, movedBefore] = [performance.now(), this.#moved];
+    return (pages) => {
+      const tookMs = performance.now() - beganMs;
+      if (pages === 0 || tookMs === 0) return;
+      this.#moved += pages;
+      this.#shortestMs = Math.min(this.#shortestMs, tookMs);
+      // The new window is from half to four times what the line has carried during this request. So a window that was
+      // not used, and thus is not proven, does not stay.
+      const room = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
+      const gain = Math.max(0.5, Math.min(4, 1 + 6 * room));
+      this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
+    };
+  }
+}
+
+/** All rows up to the key `upTo`, of a collection whose last appended key is `last`. */
+interface RowPage {
+  readonly rows: readonly (readonly [key: unknown, ...rest: unknown[]])[];
+  readonly upTo: number;
+  readonly last: number;
+}
+
+/** Guessed pages overlap a little, because a gap between them costs a whole round trip. */
+const STRIDE = 0.95;
+
+/**
+ * Reads the pages of one reader of a collection ahead. Appended rows have consecutive keys, so the beginnings of the next
+ * pages can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then read as usual.
+ *
+ * The time of a page ends when the reader takes it. So the window of a slow reader stays small, and its rows stay fresh.
+ */
+export class ReadAhead<Page extends RowPage> {
+  readonly #window = new PageWindow();
+  #ahead: { readonly after: number; readonly page: Promise<Page | undefined>; end(pages: number): void }[] = [];
+  /** The numbers of keys that the latest full pages have covered. */
+  #spans: number[] = [];
+
+  /** Like `read(after)`. `after` must not fall from call to call. */
+  async page(after: number, read: (after: number) => Promise<Page>): Promise<Page> {
+    const page = (await this.#guessed(after)) ?? this.#measured(after, this.#window.begin(), await read(after));
+    // A page that stayed here until more rows are appended would tell the reader an outdated end.
+    if (page.upTo >= page.last) this.#ahead = [];
+    const stride = Math.ceil(STRIDE * Math.min(...this.#spans));
+    // The page that the reader has now is one of the window.
+    while (this.#ahead.length < this.#window.size - 1) {
+      const previous = this.#ahead.at(-1);
+      const from = previous === undefined ? page.upTo : Math.max(page.upTo, previous.after + stride);
+      if (from >= page.last) break;
+      this.#ahead.push({ after: from, end: this.#window.begin(), page: read(from).catch(() => undefined) });
+    }
+    return page;
+  }
+
+  async #guessed(after: number): Promise<Page | undefined> {
+    for (let guess = this.#ahead[0]; guess !== undefined && guess.after <= after; guess = this.#ahead[0]) {
+      this.#ahead.shift();
+      const page = await guess.page;
+      if (page === undefined || page.upTo <= after) continue;
+      this.#measured(guess.after, guess.end, page);
+      // Strings come after all numbers.
+      return { ...page, rows: page.rows.filter(([key]) => typeof key !== "number" || key > after) };
+    }
+    return undefined;
+  }
+
+  /** The last page is short, and so tells nothing about the line or about the size of rows. */
+  #measured(after: number, end: (pages: number) => void, page: Page): Page {
+    if (page.upTo >= page.last) return page;
+    end(1);
+    this.#spans = [...this.#spans.slice(-3), page.upTo - after];
+    return page;
+  }
+}
