@@ -65,6 +65,7 @@ function defined(): Command {
     .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
     .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
     .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")
+    .addHelpText("after", "To measure machines that are far apart: npm run bench -- distance --help")
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
     .addOption(
@@ -153,6 +154,7 @@ async function main(): Promise<number> {
   if (process.argv[2] === "paired") return runSeparate("accounts/paired-main.js", process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "steady") return runSeparate("steady/main.js", process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "split") return runSeparate("split/main.js", process.argv.slice(3)) ? 0 : 1;
+  if (process.argv[2] === "distance") return runSeparate("distance.js", process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "accounts") return runSeparate(ACCOUNTS, process.argv.slice(3)) ? 0 : 1;
   if (process.argv[2] === "open") return runSeparate("accounts/open-main.js", process.argv.slice(3)) ? 0 : 1;
   const flags = read<Flags>(defined(), mistake);

@@ -37,6 +37,11 @@ export class Machine {
     return this.#commands.map(({ output }) => output).join("--- next start\n");
   }
 
+  /** What its network device has received. Needs a running command. */
+  get receivedBytes(): number {
+    return Number(/eth0:\s*(\d+)/.exec(read(`/proc/${this.#child?.pid}/net/dev`))?.[1]);
+  }
+
   /** Runs all later commands through this one, which must end with `exec`. What it mounts is seen by that command only. */
   wrap(...words: readonly string[]): void {
     this.#prefix.push(...words);

@@ -7,6 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { type Cleanup, command } from "./cleanup.js";
+import { type Link, netemShaper, type Port, type Shaper, switchShaper } from "./shapers.js";
 
 const NOBODY = "02:00:00:00:de:ad";
 /** Without an address of its own, a bridge changes it with its ports. */
@@ -24,6 +25,10 @@ export class Namespaces {
   readonly #net: string;
   readonly #bridge: string;
   readonly #cuts = new Set<string>();
+  readonly #cleanup: Cleanup;
+  readonly #client: Port;
+  readonly #hosts: Port[] = [];
+  #shape: Shaper | undefined;
 
   constructor(cleanup: Cleanup, count: number) {
     const network = claimNetwork();
@@ -32,10 +37,13 @@ export class Namespaces {
     this.#bridge = bridge;
     this.#net = `198.${18 + (network >> 8)}.${network % 256}`;
     this.#names = Array.from({ length: count }, (_, i) => `drumline-${process.pid}-${network}-${i}`);
+    this.#cleanup = cleanup;
+    this.#client = { address: this.address(CLIENT), device: bridge, namespace: [], outside: `dlv${network}n${CLIENT}` };
     command("ip", "addr", "add", `${this.address(CLIENT)}/24`, "dev", bridge);
     command("ip", "link", "set", bridge, "address", BRIDGE_MAC, "up");
     for (const [i, name] of this.#names.entries()) {
       const outside = `dlv${network}n${i}`;
+      this.#hosts.push({ address: this.address(i), device: DEVICE, namespace: ["-n", name], outside });
       command("ip", "netns", "add", name);
       cleanup.add(() => command("ip", "netns", "del", name));
       command("ip", "link", "add", outside, "type", "veth", "peer", "name", DEVICE, "netns", name);
@@ -55,6 +63,14 @@ export class Namespaces {
   /** Command prefix that runs a program in the network namespace of host i. */
   prefix(i: number): readonly string[] {
     return ["ip", "netns", "exec", this.#name(i)];
+  }
+
+  /** Sets both directions of the link between two hosts. */
+  async setLink(one: number, other: number, link: Link): Promise<void> {
+    this.#shape ??= netemShaper(this.#client, this.#hosts) ?? switchShaper(this.#cleanup, this.#client, this.#hosts);
+    const [from, to] = [this.#hosts[one] ?? this.#client, this.#hosts[other] ?? this.#client];
+    await this.#shape(from, to, link);
+    await this.#shape(to, from, link);
   }
 
   /** From this call on, nothing that host `from` sends to host `to` arrives. */

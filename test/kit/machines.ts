@@ -23,6 +23,7 @@ import { Cleanup } from "../chaos/cleanup.js";
 import { Machine } from "../chaos/machines.js";
 import { CLIENT, Namespaces } from "../chaos/namespaces.js";
 import { missing } from "../chaos/needs.js";
+import type { Link } from "../chaos/shapers.js";
 import { ROOT } from "../e2e/kit.js";
 import { tempDir } from "./temp.js";
 import { HANG_MS } from "./wait.js";
@@ -30,12 +31,15 @@ import { HANG_MS } from "./wait.js";
 /** The options of a test that uses machines. */
 export const MACHINE_TEST = { skip: missing("ip", "nats-server"), timeout: 2 * HANG_MS };
 
-const APP = `export * from ${JSON.stringify(pathToFileURL(join(ROOT, "dist/test/chaos/ledger-app.js")))};\n`;
 const LOG_SHOWN_CHARS = 6_000;
 
 export interface MachinesOptions {
   /** At least 3, which is the default. The first three run masters. */
   readonly count?: number;
+  /** The label `zone` of each machine, in place of `count`. */
+  readonly zones?: readonly string[];
+  /** A module of test/chaos. Default "ledger-app". */
+  readonly app?: string;
   /** The beginning of drumline.yaml. */
   readonly settings?: string;
   /** Whether all machines and the client get certificates. */
@@ -53,10 +57,11 @@ export class Machines {
   /** The certificate of an administrator; undefined without certificates. */
   readonly tls: { readonly caFile: string; readonly certFile: string; readonly keyFile: string } | undefined;
   readonly #net: Namespaces;
-  readonly #t: TestContext;
+  readonly #t: Pick<TestContext, "after">;
   #admin: MasterClient | undefined;
 
-  constructor(t: TestContext, root: string, { count = 3, settings = "", tls = false }: MachinesOptions) {
+  constructor(t: Pick<TestContext, "after">, root: string, options: MachinesOptions) {
+    const { zones = [], count = zones.length || 3, app = "ledger-app", settings = "", tls = false } = options;
     const cleanup = new Cleanup(t);
     this.#t = t;
     this.#net = new Namespaces(cleanup, count);
@@ -64,7 +69,9 @@ export class Machines {
     this.a = this.machine(0);
     this.b = this.machine(1);
     this.c = this.machine(2);
-    for (const { dir } of this.all) writeFileSync(join(dir, "app.mjs"), APP);
+    for (const [at, zone] of zones.entries()) this.machine(at).wrap("env", `DRUMLINE_LABELS=zone=${zone}`);
+    const module = JSON.stringify(pathToFileURL(join(ROOT, `dist/test/chaos/${app}.js`)));
+    for (const { dir } of this.all) writeFileSync(join(dir, "app.mjs"), `export * from ${module};\n`);
     writeFileSync(join(this.a.dir, "drumline.yaml"), settings);
     const file = (name: string): string => join(this.a.dir, "certs", "admin", name);
     this.tls = tls ? { caFile: file("ca.crt"), certFile: file("tls.crt"), keyFile: file("tls.key") } : undefined;
@@ -72,6 +79,10 @@ export class Machines {
 
   machine(at: number): Machine {
     return this.all[at] ?? assert.fail(`there is no machine ${at}`);
+  }
+
+  get clientAddress(): string {
+    return this.#net.address(CLIENT);
   }
 
   /** The value of --masters. */
@@ -109,6 +120,15 @@ export class Machines {
     this.a.serve(`--shards ${shards}`);
     for (const machine of [this.b, this.c]) machine.serve();
     await this.a.says(/is complete/);
+  }
+
+  /** Sets the round trip, rate and loss of every link. Needs python3 if the kernel lacks netem. */
+  async setLinks(linkOf: (one: LinkEnd, other: LinkEnd) => Link): Promise<void> {
+    for (const one of this.all) {
+      for (const other of [...this.all.slice(one.at + 1), "client" as const]) {
+        await this.#net.setLink(one.at, numberOf(other), linkOf(one, other));
+      }
+    }
   }
 
   /** Drops all packets between the two, silently. */
