@@ -471,7 +471,7 @@ export class FailureDetector {
     const own = this.#reason(host, liveness, missedByPeers);
     const reason = inquiry?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
     const reached = !this.#unreached.has(hostId);
-    const evidence = { missedByPeers, reached, reason, inquiry, recentContacts: host.recentContacts };
+    const evidence = { missedByPeers, reached, reason, inquiry, lines: host.lines };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
     const unheard = !fresh && this.#isReporting(host);

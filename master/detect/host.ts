@@ -6,8 +6,9 @@
 import { backoffMs } from "../../shared/codec/backoff.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
+import { type Line, measured } from "./line.js";
 import type { DetectTiming } from "./timing.js";
-import { type HostState, type Inquiry, type Liveness, RECENT_REPORTS, type RegisteredHost } from "./types.js";
+import type { HostState, Inquiry, Liveness, RegisteredHost } from "./types.js";
 
 /**
  * stale: the report is from an older start, an older copy of the directory, or a replaced data set. cloned: it is from
@@ -43,8 +44,8 @@ export class TrackedHost {
   missing: ReadonlySet<Target> = new Set();
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
-  /** The same from its last `RECENT_REPORTS` reports. */
-  recentContacts: readonly (readonly PeerContact[])[] = [];
+  /** The lines to these contacts. */
+  lines: ReadonlyMap<HostId, Line> = new Map();
   /** Why its peers cannot reach it since this start; empty = they can, or none has tried. */
   isolation = "";
   /** Effective time since which this start has been reporting without a long silence. */
@@ -171,7 +172,7 @@ export class TrackedHost {
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];
-    this.recentContacts = [...this.recentContacts.slice(1 - RECENT_REPORTS), this.contacts];
+    this.lines = new Map(this.contacts.map((to) => [to.hostId, measured(to, this.lines.get(to.hostId))]));
   }
 
   /** True if it was Down several times in a row. It is then avoided for longer than after a single silence. */

@@ -19,7 +19,6 @@ export {
   type Inquiry,
   type Liveness,
   type Mode,
-  RECENT_REPORTS,
   type RegisteredHost,
   registeredHosts,
 } from "./types.js";

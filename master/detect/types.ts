@@ -1,8 +1,8 @@
 /** The read-only results of failure detection. */
-import type { PeerContact } from "../../shared/types/control.js";
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { DataSetId, HostId, Incarnation, ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
+import type { Line } from "./line.js";
 
 /**
  * Up: reports regularly. Restarted: Up, and started a moment ago. Suspect: its report is overdue, or it returned from a
@@ -42,8 +42,6 @@ export type Inquiry =
       readonly replicas: ReadonlyMap<ShardId, RunningReplica>;
     };
 
-export const RECENT_REPORTS = 10;
-
 export interface HostView {
   readonly hostId: HostId;
   readonly state: HostState;
@@ -71,8 +69,8 @@ export interface HostView {
   readonly missedByPeers: boolean;
   /** It has connections with peers in both directions, or no peer tries to connect (as with older versions). */
   readonly reached: boolean;
-  /** Its connections to others, in each of its last `RECENT_REPORTS` reports, the oldest first. */
-  readonly recentContacts?: readonly (readonly PeerContact[])[];
+  /** The lines to the few hosts that it probes. */
+  readonly lines?: ReadonlyMap<HostId, Line>;
   readonly reason: string;
 }
 

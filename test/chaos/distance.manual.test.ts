@@ -194,8 +194,8 @@ test("a thousand clients that stop reading an export cost their host bounded mem
 
 test("beyond the range of the defaults, status names the round trip and the setting", DISTANCE_TEST, (t) =>
   withMachines(t, OPTIONS, async (world) => {
-    await world.found();
     await world.setLinks((...ends) => ({ roundTripMs: ends.includes(world.c) ? 120 : 2 }));
+    await world.found();
     const note = /network +.* 12\d ms.* set rttMs to 150 .*/;
     t.diagnostic(
       await until(
