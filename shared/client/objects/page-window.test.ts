@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../errors.js";
-import { type EncodedRecord, type ExportPage, type Operate, PAGE } from "../../objects/operations.js";
+import { type EncodedRecord, type ExportPage, type ImportPage, type Operate, PAGE } from "../../objects/operations.js";
 import { encodeValue } from "../../objects/value.js";
 import { PageWindow, ReadAhead } from "./page-window.js";
 import { pagesOfEach, pagesReadAhead } from "./successors.js";
@@ -156,8 +156,8 @@ test("after a page of an import has failed, no further one is sent, and the erro
   const events: string[] = [];
   const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<number> => {
     events.push(`${shardId} begins`);
-    // The pages of later shards end later.
-    for (let turn = 0; turn < shardId; turn++) await new Promise(setImmediate);
+    // The page that was sent first ends last.
+    for (let turn = shardId; turn < 4; turn++) await new Promise(setImmediate);
     if (shardId === 2) return page.length;
     throw new OpError("DL_ERR_TIMEOUT", "no answer", { outcome: "unknown" });
   };
@@ -168,4 +168,22 @@ test("after a page of an import has failed, no further one is sent, and the erro
     /begins at record 1: .*; 254 objects were imported, and perhaps the 254 of this page and 254 of other pages$/,
   );
   assert.deepEqual(events, ["1 begins", "2 begins", "3 begins"]);
+});
+
+test("an import sends no page while it looks for the record that a shard has refused", async () => {
+  const wrong = new OpError("DL_ERR_INVALID_ARGUMENT", "an index function threw");
+  const written: number[] = [];
+  const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<number> => {
+    if (shardId === 1) throw wrong;
+    written.push(shardId);
+    return page.length;
+  };
+  const operate = async (_: number, __: string, { records }: ImportPage): Promise<void> => {
+    await new Promise(setImmediate);
+    if (records[0]?.key === "200") throw wrong;
+  };
+  const records = Array.from({ length: 2_000 }, (_, at) => ({ type: "note", key: `${at}`, state: {} }));
+  const target = { shardOf: async (key: string) => (Number(key) < 255 ? 1 : 2), write, operate: operate as Operate };
+  await assert.rejects(importRecords(records.values(), target), /record 201: .*; nothing was imported$/);
+  assert.deepEqual(written, []);
 });

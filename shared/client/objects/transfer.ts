@@ -197,8 +197,11 @@ class Pass {
   readonly #window = new PageWindow();
   /** The page that each shard is writing. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
-  /** The errors of pages. `unsure` counts the records that may have been written all the same. */
-  readonly #failures: { readonly error: unknown; readonly unsure: number }[] = [];
+  #sent = 0;
+  /** The errors of pages, in the order of sending. `unsure` counts the records that may have been written all the same. */
+  readonly #failures: { readonly at: number; readonly error: unknown; readonly unsure: number }[] = [];
+  /** Set before the error is known, because the search for a wrong record takes time. */
+  #hasFailed = false;
 
   constructor(parts: PassParts) {
     this.#parts = parts;
@@ -211,7 +214,7 @@ class Pass {
     let position = 0;
     try {
       for await (const given of records) {
-        this.#checkPages();
+        if (this.#hasFailed) await this.#awaitPages();
         position += 1;
         const place = this.#parts.placeOf(position);
         const entry = await this.#read(given, place).catch((error) => Promise.reject(reworded(error, place)));
@@ -336,11 +339,11 @@ class Pass {
 
   async #flushAll(): Promise<void> {
     for (const shardId of this.#pages.keys()) await this.#flush(shardId);
-    await Promise.all(this.#writing.values());
-    this.#checkPages();
+    await this.#awaitPages();
   }
 
-  #checkPages(): void {
+  async #awaitPages(): Promise<void> {
+    await Promise.all(this.#writing.values());
     for (const { error } of this.#failures) throw error;
   }
 
@@ -358,12 +361,13 @@ class Pass {
     });
     const [first] = entries;
     if (first === undefined) return;
-    this.#checkPages();
+    if (this.#hasFailed) await this.#awaitPages();
     this.#writing.set(shardId, this.#send(first, entries));
   }
 
   async #send(first: Entry, entries: readonly Entry[]): Promise<void> {
     const { shardId, record, later } = first;
+    const at = this.#sent++;
     let unsure = entries.length;
     try {
       const written = await this.#write(first, entries);
@@ -377,7 +381,9 @@ class Pass {
           });
       }
     } catch (error) {
-      this.#failures.push({ error, unsure: isOpError(error) && error.outcome === "unknown" ? unsure : 0 });
+      this.#hasFailed = true;
+      this.#failures.push({ at, error, unsure: isOpError(error) && error.outcome === "unknown" ? unsure : 0 });
+      this.#failures.sort((a, b) => a.at - b.at);
     } finally {
       this.#writing.delete(shardId);
     }
@@ -399,6 +405,7 @@ class Pass {
       const written = writes ? write(shardId, records) : this.#askShard(shardId, records).then(() => 0);
       return await this.#window.carry(pagesOf(entries), written);
     } catch (error) {
+      this.#hasFailed = true;
       const wrong = isInvalid(error) ? await this.#firstRefused(entries) : undefined;
       throw reworded(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
     }
