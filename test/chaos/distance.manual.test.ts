@@ -25,7 +25,7 @@ import {
   untilAll,
 } from "./distance.js";
 
-const RUN = { settings: "downAfter: 10s\n", settleMs: 30_000 };
+const RUN = { settings: "downAfter: 10s\n", shards: 4, settleMs: 50_000 };
 const OPTIONS = { tls: true, settings: RUN.settings, app: "bulk-app" };
 
 /** Fills an archive in this shard, and resolves to its key. */

@@ -2,14 +2,16 @@
 import { describe, test } from "node:test";
 import { DISTANCE_TEST, farThird, lossyRegions } from "./distance.js";
 
-/** With longer ticks, a process that waits for a core causes no election. */
-const SHORT = { settings: "downAfter: 8s\nrttMs: 200\n", settleMs: 1_000, watchMs: 4_000 };
+/**
+ * With longer ticks, a process that waits for a core causes no election. Two shards leave the masters nothing to balance,
+ * so the runs need not wait for that.
+ */
+const SHORT = { settings: "downAfter: 10s\nrttMs: 200\n", shards: 2, settleMs: 1_000, watchMs: 4_000 };
 
 // Both mostly wait.
 describe("at a distance", { concurrency: true }, () => {
   test("machines 80 ms apart with 1 % loss keep their leaders, and repair a lost machine", DISTANCE_TEST, (t) =>
-    // The run is too short to wait until the fourth machine has got its share.
-    lossyRegions(t, SHORT, ["balance=off"]),
+    lossyRegions(t, SHORT),
   );
 
   test("leaders that are ruled to a near pair stay there, and do not wait for a far machine", DISTANCE_TEST, (t) =>

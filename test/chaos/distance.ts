@@ -13,7 +13,11 @@ export const PATIENT = { timeoutMs: 120_000 };
 
 export interface Run {
   readonly settings: string;
-  /** A deployment has settled when nothing has moved for this long. Balancing begins after twice `downAfter`. */
+  readonly shards: number;
+  /**
+   * A deployment has settled when nothing has moved for this long. Balancing can wait four times `downAfter`: half of that
+   * for a new host to warm up, and half for the difference to last.
+   */
   readonly settleMs: number;
   readonly watchMs: number;
 }
@@ -104,11 +108,10 @@ export async function prepareCopy(world: Machines, shardId: number) {
 }
 
 /** Four machines 80 ms apart with 1 % loss, of which one is lost at the end. */
-export function lossyRegions(t: TestContext, run: Run, place: readonly string[] = []): Promise<void> {
+export function lossyRegions(t: TestContext, run: Run): Promise<void> {
   return withMachines(t, { tls: true, zones: ["a", "b", "c", "d"], settings: run.settings }, async (world) => {
     await world.setLinks(() => ({ roundTripMs: 80, lossPercent: 1 }));
-    await world.found();
-    if (place.length > 0) await world.admin.changeKeyspace("main", { place, ...PATIENT });
+    await world.found(run.shards);
     world.machine(3).serve();
     const callers = await startCallers(t, world);
     await settle(world, run);
@@ -126,7 +129,7 @@ export function farThird(t: TestContext, run: Run, more?: (world: Machines) => P
   return withMachines(t, { tls: true, zones: ["near", "near", "far"], settings: run.settings }, async (world) => {
     const far: Machine = world.c;
     await world.setLinks((...ends) => ({ roundTripMs: ends.includes(far) ? 80 : 2 }));
-    await world.found();
+    await world.found(run.shards);
     await world.admin.changeKeyspace("main", { place: ["leader=zone=near"], ...PATIENT });
     const callers = await startCallers(t, world);
     await untilAll(world, "the leaders are near", ({ leader }) => leader !== far.at);
