@@ -180,6 +180,7 @@ async function measure(world: Machines, client: ObjectClient, roundTripMs: numbe
 // The machines are removed when the process exits.
 process.once("SIGINT", () => process.exit(130));
 const world = new Machines({ after() {} }, await tempDir(), { count: 4, app: "bulk-app" });
+await world.setLinks(() => ({ roundTripMs: 0 }));
 await world.found(shards);
 world.machine(3).serve();
 const client = await world.connect({ keyspace: "main", ...PATIENT });

@@ -112,6 +112,7 @@ test("a snapshot of 100 MB on a line of 20 Mbit/s changes no leader and fails no
     // Unlike BBR, CUBIC fills the queue of the line, in which the heartbeats wait, too.
     const cubic = 'ip route replace "$0" dev eth0 congctl cubic && exec "$@"';
     for (const machine of world.all) machine.wrap("sh", "-c", cubic, machine.address.replace(/\d+$/, "0/24"));
+    await world.setLinks(() => ({ roundTripMs: 60 }));
     // The copy goes to the machine that has come last, and has the fewest replicas. Any other move would make the machines
     // uneven, and the masters would then move replicas and leaders on purpose.
     await world.found(8);

@@ -122,7 +122,10 @@ export class Machines {
     await this.a.says(/is complete/);
   }
 
-  /** Sets the round trip, rate and loss of every link. Needs python3 if the kernel lacks netem. */
+  /**
+   * Sets the round trip, rate and loss of every link. If the kernel lacks netem it needs python3, and its first call
+   * interrupts the network for long enough to cause elections. So make that call before `found`.
+   */
   async setLinks(linkOf: (one: LinkEnd, other: LinkEnd) => Link): Promise<void> {
     for (const one of this.all) {
       for (const other of [...this.all.slice(one.at + 1), "client" as const]) {
