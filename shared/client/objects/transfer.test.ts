@@ -236,6 +236,8 @@ test("an import warns once of objects that have expired already", async () => {
   assert.deepEqual(warnings, []);
   await load([room("a"), room("b", { expireAt: 1 }), room("c", { expireAt: 2 })]);
   assert.match(warnings.join("\n"), /^record 2: expireAt has passed[^\n]*$/);
+});
+
 test("an export that reads ahead has each row once, in records that are the pages of the host", async () => {
   const { shards, load, dump } = open();
   const keys = [...Array.from({ length: 150 }, (_, i) => (i * i) / 2 - 500), ..."abcdefghijklmnopqrstuvwxyz"];
