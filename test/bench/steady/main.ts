@@ -41,9 +41,9 @@ console.log(`${flags.build ?? `commit ${commit()}`}, ${JSON.stringify(machine())
 console.log(`${flags.objects} accounts; ${rate} calls a second, of at most ${shown(maximum)}; times in ms`);
 console.log(
   aligned([
-    ["during", "seconds", "median", "p99", "to rest [3]", "longest call", "longest stop [25]", "failed"],
-    ...phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, stopMs, failed }) => {
-      return [name, ...[tookMs / 1_000, p50Ms, p99Ms, p99Ms / restMs, slowestMs, stopMs].map(shown), `${failed}`];
+    ["during", "seconds", "median", "p99", "to rest [3]", "longest call", "own stop [25]", "collection", "failed"],
+    ...phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
+      return [name, ...[tookMs / 1_000, p50Ms, p99Ms, p99Ms / restMs, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
     }),
   ]),
 );

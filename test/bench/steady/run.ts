@@ -17,7 +17,7 @@ import { application, serverVariablesOf } from "../accounts/drumline-servers.js"
 import { checkSum } from "../accounts/run.js";
 import { caughtUp } from "../repair/run.js";
 import { FixedLoad, type Times } from "./load.js";
-import { longestStop } from "./stops.js";
+import { type Stops, stopsSince } from "./stops.js";
 
 export interface SteadyOptions {
   readonly home: string;
@@ -30,10 +30,9 @@ export interface SteadyOptions {
   readonly note: (text: string) => void;
 }
 
-export interface Phase extends Times {
+export interface Phase extends Times, Stops {
   readonly name: string;
   readonly tookMs: number;
-  readonly stopMs: number;
 }
 
 interface Scene {
@@ -162,8 +161,8 @@ async function underLoad(place: Omit<Scene, "begin">, accounts: Accounts, option
     note(name);
     await begin();
     await work({ ...place, begin });
-    const [tookMs, stopMs] = [Date.now() - beganMs, longestStop(join(place.directory, "stops"), beganMs)];
-    phases.push({ name, tookMs, stopMs, ...(await load.take()) });
+    const [tookMs, stops] = [Date.now() - beganMs, stopsSince(join(place.directory, "stops"), beganMs)];
+    phases.push({ name, tookMs, ...stops, ...(await load.take()) });
   };
   try {
     // Otherwise the rest would have the automatic snapshots that are due after the filling.
