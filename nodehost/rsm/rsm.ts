@@ -61,6 +61,7 @@ export class Rsm implements ReplicaStateMachine {
   #snapshotIndex: Index = 0;
   #closing: Promise<void> | undefined;
   #lateHash: { readonly index: Index; readonly hash: string | undefined } | undefined;
+  #isHashing = false;
 
   constructor(options: RsmOptions) {
     this.#options = options;
@@ -224,17 +225,17 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#behindDisk) return undefined;
     const { applied } = this;
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
+    // A caller that polls a busy replica would otherwise pile up passes over the whole state.
+    if (this.#isHashing) return undefined;
     const hash = this.#options.machine.machine.getHash?.();
     if (hash === undefined || typeof hash === "string") return hash;
     // An asynchronous hash is requested once; a later call gets it, unless another entry was applied meanwhile.
-    const asked = { index: applied, hash: undefined };
-    this.#lateHash = asked;
-    hash.then(
-      (late) => {
-        if (this.#lateHash === asked) this.#lateHash = { index: applied, hash: late };
-      },
-      () => {},
-    );
+    const end = (late?: string): void => {
+      this.#lateHash = { index: applied, hash: late };
+      this.#isHashing = false;
+    };
+    this.#isHashing = true;
+    hash.then(end, () => end());
     return undefined;
   }
 

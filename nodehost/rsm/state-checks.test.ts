@@ -51,3 +51,18 @@ test("a machine without a hash, or whose hash throws, is unhashed and continues"
   assert.equal(rsm.stateAt(1).state, "unhashed");
   assert.equal(rsm.applied, 3);
 });
+
+test("polling a busy replica runs one asynchronous hash at a time, and never gives an outdated one", async () => {
+  const { rsm, machine } = memoryRig();
+  const asked: ((hash: string) => void)[] = [];
+  Object.assign(machine, { getHash: () => new Promise((resolve) => asked.push(resolve)) });
+  for (const index of [1, 2, 3]) {
+    rsm.enqueue(commands(index, index));
+    await drain(rsm);
+    assert.deepEqual([rsm.hash(), asked.length], [undefined, 1]);
+  }
+  await asked[0]?.("at 1");
+  assert.deepEqual([rsm.hash(), asked.length], [undefined, 2]);
+  await asked[1]?.("at 3");
+  assert.deepEqual([rsm.hash(), asked.length], ["at 3", 2]);
+});
