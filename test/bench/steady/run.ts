@@ -6,16 +6,15 @@ import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
-import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
+import { LocalCluster, type Member } from "../../../deploy/cli/local/local-cluster.js";
+import { Limit } from "../../../deploy/cli/local/wait.js";
 import { connect, type ObjectClient } from "../../../nodehost/objects.js";
-import { HostClient } from "../../../shared/client/index.js";
+import { HostClient, type ManagedShard } from "../../../shared/client/index.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
 import { eventually } from "../../kit/wait.js";
 import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
 import { checkSum } from "../accounts/run.js";
-import { caughtUp } from "../repair/run.js";
 import { FixedLoad, type Times } from "./load.js";
 import { type Stops, stopsSince } from "./stops.js";
 
@@ -38,8 +37,6 @@ export interface Phase extends Times, Stops {
 interface Scene {
   readonly cluster: LocalCluster;
   readonly directory: string;
-  /** Resolves when every shard has three voters that have caught up. */
-  whole(): Promise<void>;
   /** The measurement begins anew, and leaves out the calls to these slots. */
   begin(leftOut?: { readonly firstSlot: number; readonly lastSlot: number }): Promise<void>;
 }
@@ -60,16 +57,17 @@ const SAMPLED = 100;
 export const WORK = {
   /** Each host saves all its replicas. */
   async snapshot({ cluster }: Scene): Promise<void> {
-    const save = async (address: string): Promise<void> => {
-      const host = new HostClient(address);
+    const shards = await cluster.control.shards();
+    const save = async ({ apiAddress, hostId }: Member): Promise<void> => {
+      const host = new HostClient(apiAddress);
       const request = (shardId: number) =>
         host.requestSnapshot(shardId, {}, PATIENT).catch((error: unknown) => {
           if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY") throw error;
         });
-      const { clusterInfo } = await host.info();
-      await Promise.all(clusterInfo.map(({ shardId }) => request(shardId))).finally(() => host.close());
+      const own = shards.filter(({ replicas }) => replicas.some((replica) => replica.hostId === hostId));
+      await Promise.all(own.map(({ shardId }) => request(shardId))).finally(() => host.close());
     };
-    await Promise.all(cluster.liveHosts.map(({ apiAddress }) => save(apiAddress)));
+    await Promise.all(cluster.hosts.map(save));
   },
 
   async backup({ cluster, directory }: Scene): Promise<void> {
@@ -85,22 +83,31 @@ export const WORK = {
     assert.equal(state, "done", detail);
   },
 
-  async restart({ cluster, whole }: Scene): Promise<void> {
+  async restart({ cluster }: Scene): Promise<void> {
     for (const host of cluster.hosts) {
       await host.process.stop();
       await cluster.restartHost(host);
-      await whole();
+      await until(async () => (await fetch(`http://${host.httpAddress}/readyz`)).ok);
     }
   },
 
   /** It counts from the time when the masters know of the loss, which is after the elections. */
-  async repair({ cluster, begin, whole }: Scene): Promise<void> {
-    await cluster.hosts.at(-1)?.process.kill();
-    await eventually("the host is down", async () => (await cluster.control.hosts()).some((h) => h.state === "down"));
+  async repair({ cluster: { hosts, control }, begin }: Scene): Promise<void> {
+    const lost = hosts.at(-1) ?? assert.fail();
+    await lost.process.kill();
+    await until(async () => (await control.hosts(PATIENT)).some(({ state }) => state === "down"));
     await begin();
-    await whole();
+    const isWhole = ({ state, operationId, replicas }: ManagedShard): boolean =>
+      state === "healthy" && operationId === 0 && replicas.every(({ hostId }) => hostId !== lost.hostId);
+    const live = new Set((await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
+    await until(async () => (await control.shards(PATIENT)).every((one) => !live.has(one.shardId) || isWhole(one)));
   },
 };
+
+/** Polls rarely, because the masters share the cores. */
+async function until(holds: () => Promise<boolean>): Promise<void> {
+  await new Limit(PATIENT.timeoutMs, new AbortController().signal).until("the end of the work", holds, { everyMs: 500 });
+}
 
 export type Work = keyof typeof WORK;
 
@@ -115,7 +122,6 @@ export async function measureSteady(options: SteadyOptions) {
     hostFlags: () => ["--app-module", module],
     hostProcess: { env: serverVariablesOf(options.home) },
   });
-  const views = new HostViews();
   let client: ObjectClient | undefined;
   try {
     const recorder = `import { recordStops } from "${new URL("stops.js", import.meta.url)}";`;
@@ -129,14 +135,9 @@ export async function measureSteady(options: SteadyOptions) {
     await eventually("the keyspace", () => control.createKeyspace("main", { app: "accounts" }));
     await control.waitForKeyspace("main", PATIENT);
     client = await connect(cluster.hosts.map(({ apiAddress }) => apiAddress));
-    const whole = async (): Promise<void> => {
-      const shardIds = (await control.keyspace("main")).shards.map(({ shardId }) => shardId);
-      await caughtUp(shardIds, () => views.infos(cluster.liveHosts.map(({ apiAddress }) => apiAddress)));
-    };
-    return await underLoad({ cluster, directory, whole }, new Accounts(client, options.objects), options);
+    return await underLoad({ cluster, directory }, new Accounts(client, options.objects), options);
   } finally {
     client?.close();
-    views.close();
     await cluster.stop();
     await rm(directory, { recursive: true, force: true });
   }
