@@ -120,7 +120,14 @@ test("a replica that does not lead refuses a block of commands with one answer, 
   const errors = new Set<unknown>();
   for (let round = 0; round < 12; round++) {
     const calls = Array.from({ length: LIMITS.blockCallsMax }, () => send(callOf("a", "add", "x")));
-    await Promise.all(calls.map((call) => call.then(() => assert.fail("it has run"), (error) => errors.add(error))));
+    await Promise.all(
+      calls.map((call) =>
+        call.then(
+          () => assert.fail("it has run"),
+          (error) => errors.add(error),
+        ),
+      ),
+    );
   }
   assert.deepEqual(new Set([...errors].map((error) => Object(error).code)), new Set(["DL_ERR_NOT_LEADER"]));
   assert.equal(errors.size, batches.length);

@@ -43,7 +43,11 @@ console.log(
   aligned([
     ["during", "seconds", "median", "p99", "to rest [3]", "longest call", "own stop [25]", "collection", "failed"],
     ...phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
-      return [name, ...[tookMs / 1_000, p50Ms, p99Ms, p99Ms / restMs, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
+      return [
+        name,
+        ...[tookMs / 1_000, p50Ms, p99Ms, p99Ms / restMs, slowestMs, ownMs, collectionMs].map(shown),
+        `${failed}`,
+      ];
     }),
   ]),
 );

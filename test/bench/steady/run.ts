@@ -106,7 +106,9 @@ export const WORK = {
 
 /** Polls rarely, because the masters share the cores. */
 async function until(holds: () => Promise<boolean>): Promise<void> {
-  await new Limit(PATIENT.timeoutMs, new AbortController().signal).until("the end of the work", holds, { everyMs: 500 });
+  await new Limit(PATIENT.timeoutMs, new AbortController().signal).until("the end of the work", holds, {
+    everyMs: 500,
+  });
 }
 
 export type Work = keyof typeof WORK;
