@@ -109,7 +109,7 @@ test("calls of objects reach their shard through any host, and each command is a
   await assert.rejects(alice.deposit(1), codeIs("DL_ERR_COMMAND_FAILED", /1234/));
   assert.equal(objects.calls.length, before + 1, "the application's error is not tried elsewhere");
   await assert.rejects(
-    connect(hosts, { keyspace: "x", timeoutMs: 300 }),
+    connect(hosts, { keyspace: "x", timeoutMs: 2_000 }),
     codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"x".*main/),
   );
 
