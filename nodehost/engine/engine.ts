@@ -12,7 +12,7 @@ import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
-import { Background } from "../rsm/background.js";
+import { Background } from "../rsm/index.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { AbandonedMachines } from "./abandoned-machines.js";
 import { ApplyWatch } from "./apply-watch.js";

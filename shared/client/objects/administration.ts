@@ -28,6 +28,8 @@ import {
 /** How the shards of one keyspace are reached. */
 export interface AdministrationParts extends KeyedShards {
   links(): Links;
+  /** The time of the hosts. Undefined without hosts. */
+  time?(): number;
   shardIds(): Promise<readonly ShardId[]>;
   /** Makes a call id for this shard, with which `use` sends operations. */
   withId<T>(shardId: ShardId, use: (send: SendWithId) => Promise<T>): Promise<T>;
@@ -84,6 +86,7 @@ export class Administration {
       objects,
       {
         shardOf: (key) => this.#parts.shardOf(key),
+        time: () => parts.time?.() ?? 0,
         write,
         operate: acrossSplits(parts, this.#operate),
         operateOnce: acrossSplits(

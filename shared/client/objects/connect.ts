@@ -130,6 +130,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
     super({
       successors,
       links: () => this.#links,
+      time: () => registry.time(),
       shardIds: () => this.#shardIds(),
       shardOf: (key) => this.#shardOf(key),
       withId: (shardId, use) =>

@@ -48,7 +48,7 @@ function open(definition: ObjectDefinition = Room) {
   const load = (records: Iterable<unknown>, options: ImportOptions = { replace: true }) => {
     const write = (shardId: number, page: never) =>
       operate(shardId, "import", { records: page, replace: options.replace === true });
-    const target = { shardOf: async () => 1, write: write as never, operate };
+    const target = { shardOf: async () => 1, write: write as never, operate, time: Date.now };
     return importRecords(records as ObjectRecord[], target, { onWarning: (text) => warnings.push(text), ...options });
   };
   return { shards, warnings, load, dump: () => all(exportShard(operate, 1, undefined)) };

@@ -162,6 +162,8 @@ export interface ImportTarget {
   readonly operate: Operate;
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
   readonly operateOnce?: Operate;
+  /** The time of the hosts, for the warning about objects that have expired. */
+  readonly time?: () => number;
 }
 
 interface PassParts extends ImportTarget {
@@ -254,7 +256,7 @@ class Pass {
     else if (kind === "timers") this.#timers.addPart(given, place);
     else entry = await this.#entryOf(shardId, given, place);
     for (const text of ignoredFields(given, kind)) this.#warn(place, text);
-    if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= Date.now())
+    if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= (this.#parts.time?.() ?? 0))
       this.#warn(place, "expireAt has passed, so the object is removed at once; later lines may have that too");
     return entry;
   }
