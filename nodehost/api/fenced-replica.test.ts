@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../../shared/raft/message.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import { Hosts } from "../../test/kit/hosts.js";
 import type { HostListeners } from "../index.js";
 
 const T = 500;
@@ -98,4 +99,14 @@ test("a superseded replica stays fenced across a restart, with its own code, unt
   await world.until(again.removeData(SHARD, victim + 1));
   await assert.rejects(again.restartReplica(SHARD, victim + 1, APPS), { code: "DL_ERR_SHARD_NOT_BOOTSTRAPPED" });
   await cluster.close();
+});
+
+test("a read that is open when its replica ends is rejected, so that its client asks another replica", async (t) => {
+  const cluster = await Hosts.open(t, 1);
+  await cluster.startKv(1);
+  await cluster.put(0, "key", "value");
+  const read = cluster.host(0).readIndex(SHARD);
+  Object(cluster.host(0)).calls.running(SHARD).fence("a failure");
+  const { code, error } = await read.completed;
+  assert.deepEqual([code, error?.code, error?.outcome], ["terminated", "DL_ERR_REPLICA_FENCED", "rejected"]);
 });

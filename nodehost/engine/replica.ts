@@ -473,6 +473,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #endAs(fault: string, code: ErrorCode): void {
     this.fault = fault;
     this.#faultCode = code;
+    // A read has no effect. With an unknown outcome, clients would not ask another replica.
+    this.#requests?.reads.failAll("terminated", this.whyNotWorking());
     this.#failAll(new OpError(code, `${this.#name}: ${fault}`, { outcome: "unknown" }));
     this.snapshotter.cancel();
     this.ready();
