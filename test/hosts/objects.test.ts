@@ -6,14 +6,17 @@ import { SITUATIONS } from "./errand-history.js";
 import { PAIRS } from "./object-faults.js";
 import { objectRun } from "./object-run.js";
 
-const ENOUGH_SEEDS = 30;
+const ENOUGH_SEEDS = 31;
+/** Drawn mixes seldom have a downtime next to a rollback, so the last seed has this one. */
+const RARE_MIX = ["release", "rollback", "downtime"] as const;
 
 test("objects keep their promises in every mix of features and faults", async (t) => {
   const seeds = volume(3, ENOUGH_SEEDS);
   const missed = new Set<string>([...SITUATIONS, ...PAIRS]);
   for (let seed = 1; seed <= seeds; seed++) {
     await t.test(`seed ${seed}`, async () => {
-      const { problems, log, situations, pairs } = await objectRun({ seed });
+      const faults = seed === ENOUGH_SEEDS ? RARE_MIX : undefined;
+      const { problems, log, situations, pairs } = await objectRun({ seed, faults });
       assert.ok(
         problems.length === 0,
         [...log, ...problems, `again: npm run sim -- objects --seed ${seed}`].join("\n"),
