@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient } from "../../shared/client/index.js";
+import { eventually } from "../kit/wait.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -15,7 +16,8 @@ async function compactAll(loaded: LoadedCluster): Promise<void> {
     const client = new HostClient(address);
     const [info] = await loaded.views.infos([address]);
     for (const { shardId } of info?.clusterInfo ?? []) {
-      await client.requestSnapshot(shardId, { compactionOverhead: 1 }, { timeoutMs: 10_000 });
+      // A follower refuses while it restores the snapshot of a leader whose log was just compacted.
+      await eventually("a snapshot", () => client.requestSnapshot(shardId, { compactionOverhead: 1 }));
     }
     client.close();
   }
