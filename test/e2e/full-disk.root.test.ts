@@ -11,6 +11,7 @@ import { HANG_MS } from "../kit/wait.js";
 
 const PROGRAM = fileURLToPath(new URL("./full-disk-program.js", import.meta.url));
 const DISK_MIB = 48;
+const RESERVED_FREE_BYTES = (DISK_MIB / 16) * 1024 * 1024;
 const OPTIONS = { skip: noSmallDisk };
 
 async function deploymentOf(t: TestContext, storage: ObjectStorage, diskMiB = DISK_MIB) {
@@ -29,12 +30,15 @@ async function deploymentOf(t: TestContext, storage: ObjectStorage, diskMiB = DI
 }
 
 test("it fills its disk, is killed, deletes rows, and has the space back after another start", OPTIONS, async (t) => {
-  const { live, printed, freeShare } = await deploymentOf(t, "disk");
+  const { disk, live, printed, freeShare } = await deploymentOf(t, "disk");
   const [filled] = await live("fill", "kill");
   const { code, rows } = filled as { code: string; rows: number };
   assert.equal(code, "DL_ERR_DISK_FULL");
   assert.ok(freeShare() < 0.2 && rows > 10_000, `${rows} rows, ${freeShare()} of the disk is free`);
+  // Writes resume 4 MiB above the reserve. The fill can end just below that, and a start gives back another segment.
+  disk.fill(RESERVED_FREE_BYTES);
   assert.deepEqual(await live("rows", "add", "delete", "rows"), [rows, "DL_ERR_DISK_FULL", "deleted", 20]);
+  disk.free();
   assert.ok(freeShare() < 0.3);
   assert.deepEqual(await live("rows", "add"), [20, "added"]);
   assert.ok(freeShare() > 0.7, `${freeShare()} of the disk is free`);

@@ -60,8 +60,9 @@ export class SmallDisk {
 
   /** Frees space: `bytes`, or everything by default. */
   free(bytes = Number.POSITIVE_INFINITY): void {
-    const left = Math.floor((statSync(this.#ballast).size - bytes) / BLOCK_BYTES) * BLOCK_BYTES;
-    if (left <= 0) rmSync(this.#ballast);
+    const size = statSync(this.#ballast, { throwIfNoEntry: false })?.size ?? 0;
+    const left = Math.floor((size - bytes) / BLOCK_BYTES) * BLOCK_BYTES;
+    if (left <= 0) rmSync(this.#ballast, { force: true });
     else truncateSync(this.#ballast, left);
     // btrfs frees the space only at its next commit.
     command("sync", "--file-system", this.path);
