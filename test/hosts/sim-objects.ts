@@ -31,6 +31,8 @@ import { SimLmdb } from "./sim-lmdb.js";
 
 export const SHARDS = [1, 2];
 const ATTEMPT_MS = 400;
+/** A delivery that has failed for its sender may arrive this much later. */
+export const LATE_MS = 1_000;
 /** Short logs, so that replicas that were away get snapshots. */
 export const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
 const PASSING = ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_HEAP_FULL"];
@@ -264,7 +266,7 @@ export class SimObjects {
     const fate = random.int(10);
     if (fate > 1) return await this.attempt(random.int(3), call);
     if (fate === 1)
-      this.pause(random.int(1000))
+      this.pause(random.int(LATE_MS))
         .then(() => this.attempt(random.int(3), call))
         .catch(() => {});
     throw new OpError("DL_ERR_TIMEOUT");

@@ -11,7 +11,7 @@ import { type NodeHost, OpError } from "../../../nodehost/index.js";
 import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../../nodehost/objects.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { operationCall } from "../../../shared/objects/operations.js";
-import { SHARDS, SimObjects } from "../../../test/hosts/sim-objects.js";
+import { LATE_MS, SHARDS, SimObjects } from "../../../test/hosts/sim-objects.js";
 import { volume } from "../../../test/kit/volume.js";
 import { type CutPort, cutKeyspace } from "./keyspace-cut.js";
 
@@ -107,11 +107,14 @@ class SimMaster {
 }
 
 /** Replaces each shard by a single replica with the state of the backup. */
-async function restore({ cluster }: SimObjects, { name, hosts }: Backup, replicaId: number): Promise<void> {
+async function restore(objects: SimObjects, { name, hosts }: Backup, replicaId: number): Promise<void> {
+  const { cluster } = objects;
   const app = objectApp("objects", [Account], { giveWay: async () => {} });
   for (const shardId of SHARDS) {
     for (const { host } of cluster.machines) if (host?.machineOf(shardId) !== undefined) await host.stopShard(shardId);
   }
+  // The masters restore a shard only after its hosts have fallen silent, when their last deliveries have ended.
+  await objects.pause(LATE_MS);
   for (const [shardId, number] of hosts) {
     const members = new Map([[replicaId, cluster.machine(number).address]]);
     await cluster.host(number).importReplica({ from: `${name}/${shardId}`, replicaId, members, replace: true });
