@@ -1,11 +1,11 @@
 /**
  * Cuts single links between three machines and their client, under calls. No call may fail, no shard may be reported
- * unavailable, and `recover` may offer nothing.
+ * unavailable unless it elects a leader, and `recover` may offer nothing.
  */
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { MasterClient } from "../../shared/client/index.js";
+import { type ManagedShard, MasterClient } from "../../shared/client/index.js";
 import { Callers, until } from "../kit/callers.js";
 import { type LinkEnd, type Machines, withMachines } from "../kit/machines.js";
 
@@ -45,9 +45,10 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
       const name = [cut.from, cut.to]
         .map((end) => (end === "client" ? end : end.address))
         .join(cut.isOneWay ? " > " : " - ");
+      const before = await termsOf(world);
       if (cut.isOneWay) world.cutOneWay(cut.from, cut.to);
       else world.cut(cut.from, cut.to);
-      await watch(world, cut, name);
+      const unavailable = await watch(world, cut, name);
       await callers.goOn(`with the cut ${name}`);
       assert.deepEqual(callers.failures.map(String), [], name);
       world.heal();
@@ -55,6 +56,10 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
         `all is well after the cut ${name}`,
         async () => (await world.admin.shards({ unhealthy: true })).length === 0,
       );
+      // A report can fall into an election, and the masters are then right to miss a leader.
+      const after = await termsOf(world);
+      const wronged = unavailable.filter(({ shardId }) => after.get(shardId) === before.get(shardId));
+      assert.deepEqual(wronged, [], name);
     }
     assert.deepEqual(callers.failures.map(String), []);
     await callers.verify(() => world.connect());
@@ -66,12 +71,23 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
   });
 }
 
-/** Asks a master that the client reaches, until the cut has lasted long enough and the masters hear all hosts again. */
-async function watch(world: Machines, { from, to }: Cut, name: string): Promise<void> {
+async function termsOf({ admin }: Machines): Promise<Map<number, number>> {
+  return await until("all shards have leaders", async () => {
+    const terms = new Map((await admin.shards()).map(({ shardId, leaderTerm }) => [shardId, leaderTerm]));
+    return [...terms.values()].includes(0) ? undefined : terms;
+  });
+}
+
+/**
+ * Asks a master that the client reaches, until the cut has lasted long enough and the masters hear all hosts again.
+ * Resolves to the shards that were reported unavailable.
+ */
+async function watch(world: Machines, { from, to }: Cut, name: string): Promise<ManagedShard[]> {
   const { address } = world.all.find((machine) => machine !== from && machine !== to) ?? assert.fail();
   const admin = new MasterClient([`${address}:7401`], { tls: world.tls }, PATIENT);
   const endMs = performance.now() + CUT_MS;
-  const problems: unknown[] = [];
+  const unavailable: ManagedShard[] = [];
+  const offered: unknown[] = [];
   try {
     await until(`the masters hear all hosts with the cut ${name}`, async () => {
       const [shards, plan, hosts] = await Promise.all([
@@ -79,13 +95,15 @@ async function watch(world: Machines, { from, to }: Cut, name: string): Promise<
         admin.recoverShards({ dryRun: true }),
         admin.hosts(),
       ]);
-      problems.push(...shards.filter(({ state }) => state === "unavailable"), ...plan.shards);
+      unavailable.push(...shards.filter(({ state }) => state === "unavailable"));
+      offered.push(...plan.shards);
       await pause(LOOK_MS);
       const areHeard = hosts.every(({ state }) => state !== "disconnected" && state !== "down");
-      return problems.length > 0 || (areHeard && performance.now() > endMs);
+      return offered.length > 0 || (areHeard && performance.now() > endMs);
     });
   } finally {
     admin.close();
   }
-  assert.deepEqual(problems, [], name);
+  assert.deepEqual(offered, [], name);
+  return unavailable;
 }
