@@ -100,6 +100,9 @@ export class RunnerElection {
   }
 
   get isRunner(): boolean {
+    // Followers ask after each entry with tasks, and an error costs more than applying that entry.
+    if (this.#standsInFor.length === 0 && this.#replica.leader()?.leaderId !== this.#replica.machine.replicaId)
+      return false;
     try {
       return this.check();
     } catch (error) {
