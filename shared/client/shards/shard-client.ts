@@ -99,6 +99,8 @@ export class ShardClient {
     },
     onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
     forget: (shardId) => this.#addresses.delete(shardId),
+    onLeaderless: (shardId) => this.#order.onLeaderless(shardId),
+    takeRound: (shardId) => this.#order.takeRound(shardId),
   };
   readonly #objectShards: ObjectShards = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
