@@ -53,7 +53,7 @@ const STRIDE = 7_919;
 /** One in this many accounts is checked. */
 const SAMPLED = 100;
 
-/** In the order in which they run. The repair comes last, because its host does not return. */
+/** In the order in which they run. Failover and repair come last, because their host does not return. */
 export const WORK = {
   /** Each host saves all its replicas. */
   async snapshot({ cluster }: Scene): Promise<void> {
@@ -91,12 +91,17 @@ export const WORK = {
     }
   },
 
-  /** It counts from the time when the masters know of the loss, which is after the elections. */
-  async repair({ cluster: { hosts, control }, begin }: Scene): Promise<void> {
-    const lost = hosts.at(-1) ?? assert.fail();
-    await lost.process.kill();
+  /** From the death of a host, through the elections, until the masters know of the loss. */
+  async failover({ cluster: { hosts, control } }: Scene): Promise<void> {
+    await hosts.at(-1)?.process.kill();
     await until(async () => (await control.hosts(PATIENT)).some(({ state }) => state === "down"));
-    await begin();
+  },
+
+  async repair(scene: Scene): Promise<void> {
+    const { hosts, control } = scene.cluster;
+    const lost = hosts.at(-1) ?? assert.fail();
+    await WORK.failover(scene);
+    await scene.begin();
     const isWhole = ({ state, operationId, replicas }: ManagedShard): boolean =>
       state === "healthy" && operationId === 0 && replicas.every(({ hostId }) => hostId !== lost.hostId);
     const live = new Set((await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
