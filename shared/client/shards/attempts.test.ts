@@ -8,7 +8,7 @@ import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { HostOrder } from "../hosts/host-order.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { Attempts, type Hosts } from "./attempts.js";
+import { Attempts, type Hosts, Retries } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
 
 const HOSTS: Hosts = {
@@ -23,6 +23,7 @@ const HOSTS: Hosts = {
   forget() {},
   onLeaderless() {},
   takeRound: () => true,
+  retries: new Retries(),
 };
 
 /** The time limits of the attempts of a call that fails with these errors, and then succeeds. */
@@ -190,4 +191,20 @@ test("no call waits for another one after an answer, or after a refusal that say
   shard.rounds = 0;
   for (let calls = 0; calls < 10; calls++) void send();
   assert.equal(shard.rounds, 10);
+});
+
+test("retries that are due together begin in their order, and let the event loop turn", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const retries = new Retries();
+  for (const expected of [[128], [128, 129], [128, 256, 300]]) {
+    const numbers = Array.from({ length: expected.at(-1) ?? 0 }, (_, number) => number);
+    const begun: number[] = [];
+    for (const number of numbers) retries.after(50, () => begun.push(number));
+    t.mock.timers.tick(50);
+    for (const count of expected) {
+      await nextTurn();
+      assert.equal(begun.length, count);
+    }
+    assert.deepEqual(begun, numbers);
+  }
 });

@@ -37,6 +37,8 @@ const BUSY_PAUSE_MAX_MS = 1_000;
 const BUSY_ROUNDS = 4;
 /** A call leaves at most this many rounds to other calls, and none when it has less than this time. */
 const SKIPS = { max: 6, leftMs: 2 * PAUSE_MAX_MS };
+/** This many retries take a few milliseconds. */
+const TURN_RETRIES = 128;
 
 export interface Attempt<T> {
   /** Returns a promise, or ends through `settler`. Never throws. */
@@ -92,6 +94,33 @@ export interface Hosts {
   onLeaderless(shardId: ShardId): void;
   /** False while the shard has no leader, and another call has just gone to look for one. */
   takeRound(shardId: ShardId): boolean;
+  readonly retries: Retries;
+}
+
+/**
+ * Begins the retries of a client, a few in each turn of the event loop. A host gets at most one window of calls in a turn.
+ * Without the limit, the retries of a backlog make the turns so long that the backlog grows while the hosts are idle.
+ */
+export class Retries {
+  /** The retries that are due, one list for each turn. A turn is scheduled unless this is empty. */
+  readonly #turns: (() => void)[][] = [];
+
+  /** `retry` must not throw. */
+  after(pauseMs: number, retry: () => void): void {
+    setTimeout(this.#enqueue, pauseMs, retry);
+  }
+
+  readonly #enqueue = (retry: () => void): void => {
+    const last = this.#turns.at(-1);
+    if (last === undefined) setImmediate(this.#run);
+    if (last !== undefined && last.length < TURN_RETRIES) last.push(retry);
+    else this.#turns.push([retry]);
+  };
+
+  readonly #run = (): void => {
+    for (const retry of this.#turns.shift() ?? NONE) retry();
+    if (this.#turns.length > 0) setImmediate(this.#run);
+  };
 }
 
 /** As a `Settler` it takes the end of the attempt in progress. */
@@ -196,8 +225,8 @@ export class Attempts<T> implements Settler<T> {
   }
 
   /**
-   * A failed round costs as much as dozens of calls. If all calls that pile up during an election made their own rounds,
-   * they would overload the hosts that are left. Returns false if this call makes its round.
+   * A failed round asks every host, and a dead one through another. Thousands of calls pile up during an election, and
+   * their rounds would all tell the same. Returns false if this call makes its round.
    */
   #skipRound(leftMs: number): boolean {
     const maySkip = this.#attempt.needsLeader === true && this.#skippedRounds < SKIPS.max && leftMs > SKIPS.leftMs;
@@ -341,7 +370,7 @@ export class Attempts<T> implements Settler<T> {
   }
 
   #beginRoundAfter(pauseMs: number): void {
-    setTimeout(() => this.#beginRound(this.#leftMs()), pauseMs);
+    this.#hosts.retries.after(pauseMs, () => this.#beginRound(this.#leftMs()));
   }
 
   /** No attempt is in progress here, so an abort has the outcome `rejected`. */

@@ -23,7 +23,7 @@ import { DEFAULT_TIMEOUT_MS, HostLink } from "../hosts/host-link.js";
 import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
 import type { Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { type Attempt, Attempts, type Hosts, movedError, SAFE_ATTEMPT_MS } from "./attempts.js";
+import { type Attempt, Attempts, type Hosts, movedError, Retries, SAFE_ATTEMPT_MS } from "./attempts.js";
 import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
@@ -101,6 +101,7 @@ export class ShardClient {
     forget: (shardId) => this.#addresses.delete(shardId),
     onLeaderless: (shardId) => this.#order.onLeaderless(shardId),
     takeRound: (shardId) => this.#order.takeRound(shardId),
+    retries: new Retries(),
   };
   readonly #objectShards: ObjectShards = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
