@@ -141,3 +141,22 @@ test("options that a client refuses are left out with a warning, and the others 
   const warnings = warn.mock.calls.map(({ arguments: [text] }) => text).join("\n");
   assert.match(warnings, /^.*"timeout" is not an option.*\n.*timeoutMs is .*-1.*\n.*third argument.*$/);
 });
+
+for (const [end, forMs, afterMs] of [
+  ["its release", 30_000, 100],
+  ["its expiry", 2_000, 1_100],
+  ["the timeout of the call", 30_000, 9_100],
+] as const) {
+  test(`an effect that has called another shard during the hold of a backup stays open until ${end}`, async () => {
+    const Chat: ReturnType<typeof chatOf> = chatOf(({ object }) => object(Chat, "2b").add("once"));
+    const shards = new ObjectShards([Chat]);
+    await shards.call("a", "add", ["first"]);
+    await shards.operate(1, "hold", { id: "backup", forMs });
+    await shards.call("a", "go");
+    await shards.world.run(1_000);
+    assert.deepEqual([shards.machine().tasks.effects, await shards.call("2b", "words")], [1, ["once"]]);
+    if (end === "its release") await shards.operate(1, "release", { id: "backup" });
+    await shards.world.run(afterMs);
+    assert.deepEqual([shards.machine().tasks.effects, await shards.call("2b", "words")], [0, ["once"]]);
+  });
+}

@@ -21,9 +21,11 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { mayRun } from "../run/gate.js";
 import { CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { activeHold } from "../state/holds.js";
 import type { EffectTask } from "../state/task-store.js";
 
 const KEYSPACE_POLL_MS = 50;
+const HOLD_POLL_MS = 20;
 /** After these errors of the local replica, another one may answer. */
 const ELSEWHERE: readonly string[] = [
   "DL_ERR_NOT_LEADER",
@@ -118,7 +120,13 @@ export class InsideCalls {
   async #send(call: ObjectCall, endMs: number, signal: AbortSignal): Promise<ObjectAnswer> {
     const { shardId, peers, env } = this.#replica;
     const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
-    if (call.shardId !== shardId) return await peers.call(call, { timeoutMs: leftMs(), signal });
+    if (call.shardId !== shardId) {
+      const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
+      // A backup may have pinned the other shard before this call, and pins this shard while it holds. If the effect ended
+      // now, a restore would have neither the call nor an effect that repeats it.
+      while (this.#isHeld && env.now() < endMs && !signal.aborted) await pause(env.timers, HOLD_POLL_MS, signal);
+      return answer;
+    }
     try {
       return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
@@ -128,6 +136,11 @@ export class InsideCalls {
         throw error.outcome === "unknown" ? error : second;
       });
     }
+  }
+
+  get #isHeld(): boolean {
+    const hold = activeHold(this.#replica.machine.holds);
+    return hold !== undefined && hold.untilMs > shardTime(this.#replica);
   }
 
   async #shardOf(key: string, endMs: number, signal: AbortSignal): Promise<ShardId> {
