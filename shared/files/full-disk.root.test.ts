@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../test/kit/small-disk.js";
+import { HANG_MS } from "../../test/kit/wait.js";
 import { createRealFiles } from "./real-files.js";
 
 test("a directory for which a full disk has no space is refused with ENOSPC", {
   skip: noSmallDisk,
-  timeout: 60_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const disk = await SmallDisk.mount(t, "ext4", 8);
   const files = createRealFiles();

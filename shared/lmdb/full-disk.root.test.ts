@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../test/kit/small-disk.js";
+import { HANG_MS } from "../../test/kit/wait.js";
 import { commitLmdb, LmdbWriter, openLmdb } from "./index.js";
 
 const DISK_FULL = { code: "DL_ERR_DISK_FULL" };
@@ -10,7 +11,7 @@ const DISK_FULL = { code: "DL_ERR_DISK_FULL" };
 for (const kind of ["ext4", "tmpfs"] as const) {
   test(`${kind}: commits and opening are refused while the disk is full, and work afterwards in the same environment`, {
     skip: noSmallDisk,
-    timeout: 60_000,
+    timeout: HANG_MS,
   }, async (t) => {
     const disk = await SmallDisk.mount(t, kind, 30);
     const directory = join(disk.path, "one");

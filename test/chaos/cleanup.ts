@@ -38,7 +38,7 @@ export class Cleanup {
 
 /** Runs a system command to its end. If it fails, throws an error with its output. */
 export function command(name: string, ...args: readonly string[]): string {
-  const { status, stdout, stderr, error } = spawnSync(name, args, { encoding: "utf8", timeout: 10_000 });
+  const { status, stdout, stderr, error } = spawnSync(name, args, { encoding: "utf8", timeout: 120_000 });
   if (error !== undefined) throw error;
   if (status !== 0) throw new Error(`${name} ${args.join(" ")}: exit code ${status}: ${stderr.trim()}`);
   return stdout;

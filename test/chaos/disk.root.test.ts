@@ -11,7 +11,7 @@ import { test } from "node:test";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, type KvAnswer, kvBytes } from "../../nodehost/apps/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { tempDir } from "../kit/temp.js";
-import { eventually } from "../kit/wait.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
 import { Cleanup, command } from "./cleanup.js";
 import { Clients } from "./clients.js";
 import { ChaosHosts, SHARD } from "./hosts.js";
@@ -31,7 +31,7 @@ const VALUE_BYTES = 16 * 1024;
 
 test("P45: a write error of the log ends that host with one line, the others continue, a restart loses nothing", {
   skip: missing("strace"),
-  timeout: 90_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const cleanup = new Cleanup(t);
   const dir = await tempDir();
@@ -69,7 +69,7 @@ test("P45: a write error of the log ends that host with one line, the others con
 
 test("P46: a leader with a hanging disk gives way; when the write is overdue it falls silent and ends", {
   skip: missing("strace"),
-  timeout: 90_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const cleanup = new Cleanup(t);
   const dir = await tempDir();
@@ -134,7 +134,7 @@ function failWrite(cleanup: Cleanup, { pid, walDir, what, nth }: FailingWrite): 
 
 test("P44: a full disk refuses writes, serves reads, and resumes when there is space; no acknowledged write is lost", {
   skip: missing("mount", "umount"),
-  timeout: 90_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const cleanup = new Cleanup(t);
   const disk = join(await tempDir(), "disk");

@@ -9,7 +9,7 @@ import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { HostClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
-import { eventually } from "../kit/wait.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
 import { Cleanup } from "./cleanup.js";
 import { Clients } from "./clients.js";
 import { ChaosHosts } from "./hosts.js";
@@ -29,7 +29,7 @@ const PROBES = 4;
 
 const skip = missing("ip");
 
-test("a cut drops messages from one host to another, in that direction only", { skip, timeout: 30_000 }, async (t) => {
+test("a cut drops messages from one host to another, in that direction only", { skip, timeout: HANG_MS }, async (t) => {
   const cleanup = new Cleanup(t);
   const net = new Namespaces(cleanup, 2);
   assert.equal(await exchange(net, cleanup), "both");
@@ -81,7 +81,7 @@ interface Scene {
 
 test("P06, P20, P52: leader isolated in both and in one direction, and frozen: linearizable, writes resume", {
   skip,
-  timeout: 90_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const cleanup = new Cleanup(t);
   const dir = await tempDir();

@@ -10,9 +10,9 @@ import { type App, NodeHost, noOpSession } from "../../nodehost/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { Hosts, kvPut, SHARD } from "../kit/hosts.js";
 import { type DiskKind, noSmallDisk, SmallDisk } from "../kit/small-disk.js";
-import { eventually, insist } from "../kit/wait.js";
+import { eventually, HANG_MS, insist } from "../kit/wait.js";
 
-const OPTIONS = { skip: noSmallDisk, timeout: 120_000 };
+const OPTIONS = { skip: noSmallDisk, timeout: HANG_MS };
 const VALUE = "x".repeat(5_000);
 
 async function oneHost(t: TestContext, kind: DiskKind, app: App): Promise<{ disk: SmallDisk; hosts: Hosts }> {

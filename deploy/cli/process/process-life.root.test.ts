@@ -8,6 +8,7 @@ import { once } from "node:events";
 import * as path from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
+import { HANG_MS } from "../../../test/kit/wait.js";
 
 const urlOf = (file: string): string => new URL(file, import.meta.url).href;
 
@@ -30,7 +31,7 @@ for (const [name, prefix] of [
   ["any process", []],
   ["process 1 of a container", IN_NAMESPACE],
 ] as const) {
-  test(`${name} ends although one of its writes never returns`, { timeout: 120_000 }, async (t) => {
+  test(`${name} ends although one of its writes never returns`, { timeout: HANG_MS }, async (t) => {
     const folder = await tempDir();
     const node = [process.execPath, "--input-type=module", "-e", PROGRAM, path.join(folder, "pipe")];
     // No core file, as it would contain the memory of the test.

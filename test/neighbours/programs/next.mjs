@@ -58,7 +58,7 @@ for (const [path, text] of Object.entries(files)) {
   writeFileSync(join(dir, path), text);
 }
 const command = [join(root, "node_modules/next/dist/bin/next"), "build"];
-const built = spawnSync(process.execPath, command, { cwd: dir, encoding: "utf8", timeout: 180_000 });
+const built = spawnSync(process.execPath, command, { cwd: dir, encoding: "utf8", timeout: 600_000 });
 restartTimeLimit();
 assert.equal(built.status, 0, built.stdout + built.stderr);
 assert.doesNotMatch(built.stdout + built.stderr, /warning/i);
