@@ -65,7 +65,7 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
-import { readObject, type Stored } from "./stored-object.js";
+import { readObject, Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -504,17 +504,8 @@ export abstract class ShardMachine {
   ): Stored {
     const state = readState(stateChange, before, reader, end);
     if (version !== before?.version) this.#noteWritten(type, version);
-    return {
-      type,
-      // The table has this string already.
-      key: before?.key ?? key,
-      state,
-      revision: this.#index,
-      version,
-      size,
-      refs: undefined,
-      hash: undefined,
-    };
+    // The table has the string of the key already.
+    return new Stored({ type, key: before?.key ?? key, revision: this.#index, version, size }, state);
   }
 
   #noteWritten(type: string, version: number): void {

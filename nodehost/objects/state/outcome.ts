@@ -76,15 +76,40 @@ export interface Outcome {
   readonly bytes: readonly Uint8Array[];
 }
 
-/** A call of an applied entry, with its answer. `value` has one character per byte: a text costs less than an array. */
-export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
+/** What consecutive calls of an entry share. */
+type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
+
+/** A call of an applied entry, with its answer. A class for the same reason as `Stored`. */
+export class AnsweredCall implements CallId {
+  readonly client: string;
   /** Undefined if the answer is unbound. */
   readonly caller: string | undefined;
+  readonly isKeyed: boolean;
+  readonly fingerprint: number;
+  readonly number: number;
+  readonly latestMs: number;
+  readonly confirmed: number;
   readonly kind: number;
   readonly code: string;
+  /** One character per byte: a text costs less than an array. */
   readonly value: string;
   /** Log index of the entry. */
   readonly index: number;
+
+  /** Reads the part of a call that follows its source. */
+  constructor({ client, caller, isKeyed }: Source, r: ValueReader, index: number) {
+    this.client = client;
+    this.caller = caller;
+    this.isKeyed = isKeyed;
+    this.fingerprint = caller === undefined ? 0 : r.varint();
+    this.number = r.varint();
+    this.latestMs = r.varint();
+    this.confirmed = r.varint();
+    this.kind = r.u8();
+    this.code = r.text();
+    this.value = r.latin1();
+    this.index = index;
+  }
 }
 
 /** The simplest kind of entry that holds this outcome. Each has the parts of those with lower numbers. */
@@ -143,9 +168,7 @@ export class EntryReader {
   readonly #shared: (type: string) => string;
   /** The last one that was read. Most outcomes have the same, and then need no new string. */
   #type = "";
-  #client = "";
-  #caller: string | undefined;
-  #isKeyed = false;
+  #source: Source;
   readonly timeMs: number;
   readonly count: number;
 
@@ -153,7 +176,7 @@ export class EntryReader {
   constructor(r: ValueReader, index: number, kind: number, shared: (type: string) => string) {
     this.#shared = shared;
     this.#reader = r;
-    this.#caller = kind === EntryKind.Outcomes ? undefined : "";
+    this.#source = { client: "", caller: kind === EntryKind.Outcomes ? undefined : "", isKeyed: false };
     this.#hasAlarmProvenance = kind === EntryKind.AlarmOutcomes;
     this.#hasTaskChanges = kind >= EntryKind.TaskOutcomes;
     this.#hasData = kind >= EntryKind.DataOutcomes;
@@ -208,25 +231,10 @@ export class EntryReader {
 
   #call(r: ValueReader): AnsweredCall {
     const client = r.text();
-    const isBound = this.#caller !== undefined;
-    if (client !== "") this.#client = client;
-    if (client !== "" && isBound) {
-      this.#caller = r.text();
-      this.#isKeyed = r.u8() === 1;
-    }
-    return {
-      client: this.#client,
-      caller: this.#caller,
-      isKeyed: this.#isKeyed,
-      fingerprint: isBound ? r.varint() : 0,
-      number: r.varint(),
-      latestMs: r.varint(),
-      confirmed: r.varint(),
-      kind: r.u8(),
-      code: r.text(),
-      value: r.latin1(),
-      index: this.#index,
-    };
+    const isBound = this.#source.caller !== undefined;
+    if (client !== "")
+      this.#source = { client, caller: isBound ? r.text() : undefined, isKeyed: isBound && r.u8() === 1 };
+    return new AnsweredCall(this.#source, r, this.#index);
   }
 }
 

@@ -47,7 +47,7 @@ import {
   type ObjectRefs,
   objectKind,
   ROW_KIND,
-  type Stored,
+  Stored,
   withVersion,
 } from "./stored-object.js";
 import { TIMERS, TimerRows } from "./timer-rows.js";
@@ -241,7 +241,8 @@ export class ShardData {
     }
     const old = before?.refs?.entries ?? [];
     const entries = this.#keepsVersions ? this.indexSets.index(after, old, values) : this.#index(after, old, values);
-    this.#objects.set(type, key, withRefs(after, refsOf(heads, entries, incarnation, base === version ? 0 : base)));
+    const refs = refsOf(heads, entries, incarnation, base === version ? 0 : base);
+    this.#objects.set(type, key, new Stored(after, after.state, refs));
   }
 
   remove(stored: Stored | undefined): void {
@@ -298,7 +299,7 @@ export class ShardData {
   #setEntries(stored: Stored, entries: readonly string[]): void {
     const { collections = [], incarnation = 0, baseVersion = 0 } = stored.refs ?? {};
     const refs = refsOf(collections, entries, incarnation, baseVersion);
-    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, withRefs(stored, refs));
+    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, new Stored(stored, stored.state, refs));
   }
 
   #changed(old: CollectionHead | undefined, change: CollectionChange, index: number): CollectionHead {
@@ -411,11 +412,6 @@ export function replaces({ version, names }: Declaration, old: Declaration | und
 
 function withProvenance(change: CollectionChange, version: number): CollectionChange {
   return { ...change, rows: change.rows.map(([key, value]) => [key, value && withVersion(value, version)]) };
-}
-
-/** No spread, which would give each copy a hidden class of its own in Node 20. */
-function withRefs({ type, key, state, revision, version, size }: Stored, refs: ObjectRefs | undefined): Stored {
-  return { type, key, state, revision, version, size, refs, hash: undefined };
 }
 
 function refsOf(

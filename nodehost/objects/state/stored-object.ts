@@ -9,11 +9,16 @@
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { heapSizeOf } from "../table/heap-size.js";
+import { recordSize } from "../table/heap-size.js";
 import type { Entry, ValueKind } from "../table/port.js";
 
-/** One object at one revision. Never changed, apart from the cached hash. */
-export interface Stored {
+/**
+ * One object at one revision. Never changed, apart from the cached hash.
+ *
+ * A class, because V8 pretenures literals: once most objects of one literal have survived, as in a load, it creates all
+ * later ones in the old generation. Each revision would then keep its state alive until a full collection.
+ */
+export class Stored {
   readonly type: string;
   readonly key: string;
   readonly state: Tree;
@@ -25,6 +30,16 @@ export interface Stored {
   /** Undefined if it has no collections, index entries or incarnation, as always below feature level 3. */
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
+
+  constructor(head: Omit<Stored, "state" | "refs" | "hash">, state: Tree, refs?: ObjectRefs) {
+    this.type = head.type;
+    this.key = head.key;
+    this.state = state;
+    this.revision = head.revision;
+    this.version = head.version;
+    this.size = head.size;
+    this.refs = refs;
+  }
 }
 
 /** References to the rows of an object, so that a replica can remove them without the application. */
@@ -102,10 +117,8 @@ export function hashOfObject(content: Uint8Array): number {
 }
 
 function readBody(r: ValueReader, type: string, key: string): Stored {
-  const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
-  const state = readTree(r);
-  const refs = r.isAtEnd ? undefined : readRefs(r);
-  return { type, key, state, revision, version, size, refs, hash: undefined };
+  const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
+  return new Stored(head, readTree(r), r.isAtEnd ? undefined : readRefs(r));
 }
 
 /** The references must be the rest of the input. */
@@ -127,7 +140,7 @@ export function objectKind(): ValueKind<Stored> {
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
-    heapSizeOf: (stored) => heapSizeOf(stored, names),
+    heapSizeOf: (stored) => recordSize(stored, names),
     hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
   };
 }
