@@ -2,7 +2,7 @@
  * Sorts the hosts that a ShardClient tries for a call: the leader's host first, the nearest one first, or randomly.
  * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. So does a replica on
  * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
- * call. While a shard has no leader, its calls take turns to look for one.
+ * call.
  */
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
@@ -19,8 +19,6 @@ const NEWEST = 0.3;
 const AVOID_MS = 5_000;
 /** How long a replica is tried last after a timeout. Finding out that it still hangs costs a caller seconds. */
 const LATE_MS = 30_000;
-/** How long a shard counts as leaderless after a call has found it so, and the time between two rounds meanwhile. */
-const LEADERLESS = { forMs: 500, roundMs: 15 };
 
 /** The part of HostClient that is needed here. */
 interface Host {
@@ -40,7 +38,6 @@ export class HostOrder {
   readonly #avoidedUntilMs = new Map<string, number>();
   /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */
   readonly #late = new Map<ShardId, Map<string, number>>();
-  readonly #leaderless = new Map<ShardId, { readonly untilMs: number; nextRoundMs: number }>();
 
   /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
   of<H extends Host>(hosts: readonly H[], from: ReadFrom, shardId: ShardId = 0): readonly H[] {
@@ -49,8 +46,6 @@ export class HostOrder {
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
     const nowMs = performance.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
-    // A host that is gone for good would otherwise make every later call sort its hosts.
-    for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
     const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
     return [...wanted].sort((a, b) => rank(a) - rank(b));
   }
@@ -63,23 +58,6 @@ export class HostOrder {
   onAnswer(address: string, shardId: ShardId = 0): void {
     this.#avoidedUntilMs.delete(address);
     this.#forgetTimeout(address, shardId);
-    this.#leaderless.delete(shardId);
-  }
-
-  onLeaderless(shardId: ShardId): void {
-    const nextRoundMs = this.#leaderless.get(shardId)?.nextRoundMs ?? 0;
-    this.#leaderless.set(shardId, { untilMs: performance.now() + LEADERLESS.forMs, nextRoundMs });
-  }
-
-  /** True if a call that needs the leader may ask the hosts of the shard now. */
-  takeRound(shardId: ShardId): boolean {
-    const leaderless = this.#leaderless.get(shardId);
-    if (leaderless === undefined) return true;
-    const nowMs = performance.now();
-    if (nowMs >= leaderless.untilMs) this.#leaderless.delete(shardId);
-    else if (nowMs < leaderless.nextRoundMs) return false;
-    leaderless.nextRoundMs = nowMs + LEADERLESS.roundMs;
-    return true;
   }
 
   onTimeout(address: string, shardId: ShardId): void {

@@ -1,12 +1,11 @@
-/** Tests the rounds of a call, and the time that each attempt gets. */
+/** Tests the time that each attempt of a call gets. */
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { HostOrder } from "../hosts/host-order.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { Attempts, type Hosts, Retries } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
@@ -21,8 +20,6 @@ const HOSTS: Hosts = {
   onAnswer() {},
   onUnreachable() {},
   forget() {},
-  onLeaderless() {},
-  takeRound: () => true,
   retries: new Retries(),
 };
 
@@ -118,79 +115,6 @@ test("an object that is too new is asked for once on each replica, unless one ma
   await assert.rejects(run(tooNew), tooNew);
   await assert.rejects(run(new OpError("DL_ERR_UNREACHABLE", "c", { outcome: "rejected" })), tooNew);
   assert.equal(await run(new OpError("DL_ERR_SHARD_NOT_READY")), "second round");
-});
-
-/** A shard whose first host is dead, on simulated time. The other two hosts answer with `refusal` while it is set. */
-function election(t: TestContext) {
-  let nowMs = 0;
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  t.mock.method(performance, "now", () => nowMs);
-  const order = new HostOrder();
-  const all = ["dead", "b", "c"].map((address) => ({ address }) as HostClient);
-  const hosts: Hosts = {
-    ...HOSTS,
-    of: () => all,
-    onAnswer: (shardId, address) => order.onAnswer(address, shardId),
-    onLeaderless: (shardId) => order.onLeaderless(shardId),
-    takeRound: (shardId) => order.takeRound(shardId),
-  };
-  const unreached = new OpError("DL_ERR_UNREACHABLE", "dead", { outcome: "rejected" });
-  const shard = { refusal: new OpError("DL_ERR_NOT_LEADER") as OpError | undefined, rounds: 0 };
-  const call = async ({ address }: HostClient): Promise<number> => {
-    if (address === "dead") shard.rounds += 1;
-    const error = address === "dead" ? unreached : shard.refusal;
-    if (error !== undefined) throw error;
-    return nowMs;
-  };
-  /** Resolves to the time of the answer. */
-  const send = ({ timeoutMs = 10_000, needsLeader = true, shardId = 1 } = {}) =>
-    new Attempts(hosts, shardId, undefined, { call, needsLeader, again: canRetryOnAnotherHost }).run(timeoutMs);
-  const pass = async (ms: number): Promise<void> => {
-    for (const endMs = nowMs + ms; nowMs < endMs; t.mock.timers.tick(1)) {
-      await nextTurn();
-      nowMs += 1;
-    }
-  };
-  return { shard, send, pass };
-}
-
-test("the calls that pile up during an election share their rounds, and are answered soon after it", async (t) => {
-  const { shard, send, pass } = election(t);
-  const answers = [];
-  for (let ms = 0; ms < 1_000; ms++) {
-    answers.push(send());
-    await pass(1);
-  }
-  assert.ok(shard.rounds > 50 && shard.rounds < 100, `${shard.rounds} rounds`);
-  shard.refusal = undefined;
-  await pass(600);
-  const times = await Promise.all(answers);
-  assert.ok(Math.min(...times) <= 1_020 && Math.max(...times) <= 1_520);
-});
-
-test("a call makes its own round if it is short of time, needs no leader, or is for another shard", async (t) => {
-  const { shard, send, pass } = election(t);
-  const makesRound = (options = {}): boolean => {
-    const before = shard.rounds;
-    send(options).catch(() => {});
-    return shard.rounds > before;
-  };
-  assert.ok(makesRound());
-  await pass(1);
-  const calls = [{}, {}, { timeoutMs: 1_001 }, { timeoutMs: 1_000 }, { needsLeader: false }, { shardId: 2 }];
-  assert.deepEqual(calls.map(makesRound), [true, false, false, true, true, true]);
-});
-
-test("no call waits for another one after an answer, or after a refusal that says nothing of the leader", async (t) => {
-  const { shard, send, pass } = election(t);
-  for (const refusal of [shard.refusal, undefined, new OpError("DL_ERR_DISK_FULL")]) {
-    shard.refusal = refusal;
-    void send();
-    await pass(1);
-  }
-  shard.rounds = 0;
-  for (let calls = 0; calls < 10; calls++) void send();
-  assert.equal(shard.rounds, 10);
 });
 
 test("retries that are due together begin in their order, and let the event loop turn", async (t) => {

@@ -35,8 +35,6 @@ const BUSY_PAUSE_MS = 50;
 const BUSY_PAUSE_MAX_MS = 1_000;
 /** After a "busy" answer, only every fourth round also tries the other hosts, in case only the first host is busy. */
 const BUSY_ROUNDS = 4;
-/** A call leaves at most this many rounds to other calls, and none when it has less than this time. */
-const SKIPS = { max: 6, leftMs: 2 * PAUSE_MAX_MS };
 /** This many retries take a few milliseconds. */
 const TURN_RETRIES = 128;
 
@@ -59,8 +57,6 @@ export interface Attempt<T> {
   allows?(address: string): boolean;
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
-  /** True if only the leader's host takes the call. */
-  readonly needsLeader?: boolean;
   /** Default: the leader first. */
   readonly from?: ReadFrom;
   /** Share of the remaining time that one host gets while there are others to try. Default 1. */
@@ -90,10 +86,6 @@ export interface Hosts {
   onTimeout(shardId: ShardId, address: string): void;
   /** No host served the shard, so its addresses may be outdated. */
   forget(shardId: ShardId): void;
-  /** Each host of the shard was not reached, or said that it does not lead. */
-  onLeaderless(shardId: ShardId): void;
-  /** False while the shard has no leader, and another call has just gone to look for one. */
-  takeRound(shardId: ShardId): boolean;
   readonly retries: Retries;
 }
 
@@ -146,15 +138,13 @@ export class Attempts<T> implements Settler<T> {
   #last: OpError | undefined;
   #rounds = 0;
   #busyRounds = 0;
-  #skippedRounds = 0;
   /** Attempts that ended in this client's queue. */
   #backlogs = 0;
   /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access or is too old. */
   #isBusy = false;
   #isDenied = false;
-  /** Hosts that were not reached in this round, and hosts that do not lead. */
+  /** Hosts that were not reached in this round. */
   #unreached = 0;
-  #followers = 0;
   /** A host's refusal of an object that is too new, and whether another host of this round may serve it later. */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
@@ -209,12 +199,10 @@ export class Attempts<T> implements Settler<T> {
     this.#isBusy = false;
     this.#isDenied = true;
     this.#unreached = 0;
-    this.#followers = 0;
     this.#tooNew = undefined;
     this.#mayBeServed = false;
     try {
-      if (this.#rounds + this.#skippedRounds > 0) this.#shardId = this.#attempt.locate?.() ?? this.#shardId;
-      if (this.#skipRound(leftMs)) return;
+      if (this.#rounds > 0) this.#shardId = this.#attempt.locate?.() ?? this.#shardId;
       const hosts = this.#hosts.of(this.#shardId, this.#from);
       if (hosts instanceof Promise)
         hosts.then((found) => this.#ask(found, 0, this.#leftMs())).catch((error) => this.#reject(error));
@@ -222,18 +210,6 @@ export class Attempts<T> implements Settler<T> {
     } catch (error) {
       this.#reject(error);
     }
-  }
-
-  /**
-   * A failed round asks every host, and a dead one through another. Thousands of calls pile up during an election, and
-   * their rounds would all tell the same. Returns false if this call makes its round.
-   */
-  #skipRound(leftMs: number): boolean {
-    const maySkip = this.#attempt.needsLeader === true && this.#skippedRounds < SKIPS.max && leftMs > SKIPS.leftMs;
-    if (!maySkip || this.#hosts.takeRound(this.#shardId)) return false;
-    this.#beginRoundAfter(this.#backoffMs);
-    this.#skippedRounds += 1;
-    return true;
   }
 
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
@@ -266,7 +242,6 @@ export class Attempts<T> implements Settler<T> {
   }
 
   #endRound(hosts: readonly HostClient[], asked: number, leftMs: number): void {
-    if (this.#followers > 0 && this.#followers + this.#unreached === asked) this.#hosts.onLeaderless(this.#shardId);
     const isCutOff = asked > 0 && this.#unreached === asked && this.#attempt.forward === undefined;
     const outsider = isCutOff ? this.#hosts.forwarders(hosts).find((host) => !hosts.includes(host)) : undefined;
     if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
@@ -285,7 +260,6 @@ export class Attempts<T> implements Settler<T> {
     const host = hosts[i];
     if (host === undefined || !this.#goesOn(host, error, hadAllTime)) return;
     if (isUnreached(error)) this.#unreached += 1;
-    else if (isOpError(error) && error.code === "DL_ERR_NOT_LEADER") this.#followers += 1;
     // A host that fell silent with the call has probably died, so the others are asked first.
     const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
     if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
@@ -358,18 +332,10 @@ export class Attempts<T> implements Settler<T> {
   #pause(): void {
     const pauseMs = this.#isBusy
       ? backoffMs(BUSY_PAUSE_MS, BUSY_PAUSE_MAX_MS, this.#busyRounds) * (1 + Math.random())
-      : this.#backoffMs;
+      : backoffMs(PAUSE_MS, PAUSE_MAX_MS, this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);
-    this.#beginRoundAfter(pauseMs);
-  }
-
-  get #backoffMs(): number {
-    return backoffMs(PAUSE_MS, PAUSE_MAX_MS, this.#rounds + this.#skippedRounds);
-  }
-
-  #beginRoundAfter(pauseMs: number): void {
     this.#hosts.retries.after(pauseMs, () => this.#beginRound(this.#leftMs()));
   }
 

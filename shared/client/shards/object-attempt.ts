@@ -34,10 +34,6 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
     this.#signal = signal;
   }
 
-  get needsLeader(): boolean {
-    return this.#call.id !== undefined;
-  }
-
   call(host: HostClient, timeoutMs: number, settler: Settler<ObjectReply>): undefined {
     host.sendObjectCall(this.#call, timeoutMs, this.#signal, settler);
   }

@@ -99,8 +99,6 @@ export class ShardClient {
     },
     onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
     forget: (shardId) => this.#addresses.delete(shardId),
-    onLeaderless: (shardId) => this.#order.onLeaderless(shardId),
-    takeRound: (shardId) => this.#order.takeRound(shardId),
     retries: new Retries(),
   };
   readonly #objectShards: ObjectShards = {
