@@ -47,10 +47,11 @@ export async function readBlocks(
     last: Math.min(range.last, wanted.last),
   }));
   const blocks: EntryBlock[] = [];
+  const buffer = new SpanBuffer();
   for (let at = 0; at < ranges.length; ) {
     const count = spanLength(ranges, at);
     const span = ranges.slice(at, at + count);
-    for (const [i, stored] of (await readSpan(replica, span)).entries()) {
+    for (const [i, stored] of (await readSpan(replica, span, buffer)).entries()) {
       const range = span[i] as WalRange;
       const clip = clips[at + i] as Wanted;
       blocks.push(check(stored, { replica, range, clip }, crc32));
@@ -74,12 +75,28 @@ function spanLength(ranges: readonly WalRange[], at: number): number {
   return count;
 }
 
-async function readSpan(replica: WalReplica, span: readonly WalRange[]): Promise<Uint8Array[]> {
+/** Not a Buffer: callers rely on slice() making a copy. */
+function allocate(length: number): Uint8Array {
+  return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+}
+
+/** Serves one span after the other, because many new buffers make V8 start full collections. */
+class SpanBuffer {
+  #bytes: Uint8Array | undefined;
+
+  take(length: number): Uint8Array {
+    if (this.#bytes === undefined || this.#bytes.length < length) this.#bytes = allocate(2 * length);
+    return this.#bytes.subarray(0, length);
+  }
+}
+
+/** The blocks are copied out of their span. Its gaps can be a hundred times their size, and no budget counts those. */
+async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: SpanBuffer): Promise<Uint8Array[]> {
   const head = span[0] as WalRange;
   const tail = span[span.length - 1] as WalRange;
   const { handle } = head.segment;
-  // Must be a plain Uint8Array: callers rely on slice() making a copy, which that of a Buffer does not.
-  const target = new Uint8Array(Buffer.allocUnsafeSlow(tail.offset + tail.length - head.offset).buffer);
+  const packed = allocate(span.reduce((sum, { length }) => sum + length, 0));
+  const target = span.length === 1 ? packed : buffer.take(tail.offset + tail.length - head.offset);
   try {
     if (handle === undefined) throw new Error("the file is missing");
     const count = await handle.read(target, head.offset);
@@ -91,7 +108,13 @@ async function readSpan(replica: WalReplica, span: readonly WalRange[]): Promise
     const code = isSystemError(cause) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
     throw new OpError(code, what, { cause });
   }
-  return span.map((range) => target.subarray(range.offset - head.offset, range.offset - head.offset + range.length));
+  if (target === packed) return [packed];
+  let end = 0;
+  return span.map(({ offset, length }) => {
+    packed.set(target.subarray(offset - head.offset, offset - head.offset + length), end);
+    end += length;
+    return packed.subarray(end - length, end);
+  });
 }
 
 interface Stored {
