@@ -61,7 +61,7 @@ const Thing = defineObject("thing", {
 for (const [what, objects, name, ...args] of [
   ["small objects", 24_000, "account"],
   ["objects with many small values", 300, "cart", 150],
-  ["short rows", 30, "append", 1_000, 4],
+  ["short rows", 60, "append", 1_000, 4],
   ["long rows", 30, "append", 150, 1_000],
 ] as const) {
   test(what, () => {

@@ -9,7 +9,7 @@
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { recordSize } from "../table/heap-size.js";
+import { heapSizeOf } from "../table/heap-size.js";
 import type { Entry, ValueKind } from "../table/port.js";
 
 /**
@@ -131,6 +131,9 @@ function readHead(r: ValueReader): CollectionHead {
   return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
 }
 
+/** The heap of a `Stored` itself: a header of three words, and its fields. */
+const STORED_BYTES = 88;
+
 /** The hash of an object is calculated once for each revision that is asked for. */
 export function objectKind(): ValueKind<Stored> {
   const w = new ValueWriter();
@@ -140,7 +143,12 @@ export function objectKind(): ValueKind<Stored> {
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
-    heapSizeOf: (stored) => recordSize(stored, names),
+    heapSizeOf: ({ type, key, state, refs }) =>
+      STORED_BYTES +
+      heapSizeOf(type, names) +
+      heapSizeOf(key, names) +
+      heapSizeOf(state, names) +
+      heapSizeOf(refs, names),
     hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
   };
 }

@@ -84,9 +84,7 @@ function hashTableSize(count: number): number {
   return HASH_TABLE + HASH_ENTRY * capacityFor(count + (count >> 1));
 }
 
-/** Like `heapSizeOf`, for an object with fields, also one of a class. */
-export function recordSize(object: object, names: Set<string>): number {
-  const record = object as Plain;
+function recordSize(record: Plain, names: Set<string>): number {
   const keys = Object.keys(record);
   // Integer keys come first, in rising order.
   let indexes = 0;
