@@ -366,6 +366,22 @@ test("D9: a machine with several hosts is not a zone of its own", () => {
   assert.deepEqual(b.detector.view().reasons, []);
 });
 
+test("D8: observing does not wait for a host at whose address another one reports, unless such hosts are half of all", () => {
+  const b = new Bench(4).lead();
+  const modeWithout = (...hostIds: string[]): string => {
+    b.silent.clear();
+    for (const hostId of hostIds) b.silent.add(hostId);
+    b.run(T.downMs + 2 * T.outageExitMs);
+    return b.mode;
+  };
+  b.register({ raftAddress: "h4:1" }, "h1");
+  assert.equal(modeWithout("h1", "h2"), "observer");
+  assert.equal(modeWithout("h2"), "observer", "it may come back");
+  b.register({ raftAddress: "h4:1" });
+  assert.equal(modeWithout("h1", "h2"), "observer");
+  assert.equal(modeWithout("h1"), "normal");
+});
+
 test("D8: observing ends when 90 % are back for a while, with fresh timers, or by acknowledgement", () => {
   const b = new Bench(4).lead();
   b.silent.add("h1").add("h2");

@@ -291,7 +291,7 @@ export class FailureDetector {
     const awaited: HostId[] = [];
     const zones = new Map<string, MachineTally>();
     // A host at whose address another one reports will not report any more.
-    const taken = this.#warm ? NO_ADDRESSES : this.#reportingAddresses();
+    const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
     for (const host of this.#hosts.values()) {
       const liveness = this.#liveness(host);
       const isSilent = liveness === "disconnected" || liveness === "down";
@@ -313,7 +313,8 @@ export class FailureDetector {
     this.#awaited = awaited;
     this.#zones.update(zones, nowMs);
     this.#warm ||= this.#isWarm(known >= counted * KNOWN_PART, unreported, taken);
-    const level = this.#outage.update(outage, nowMs);
+    const areReplaced = awaited.every((hostId) => taken.has(this.#hosts.get(hostId)?.registered?.raftAddress ?? ""));
+    const level = this.#outage.update(outage, nowMs, areReplaced);
     if (level === "ended") for (const host of this.#hosts.values()) this.#restartTtl(host);
     this.#outageLevel = level === "ended" ? "none" : level;
   }
@@ -352,7 +353,7 @@ export class FailureDetector {
   }
 
   #hasReported(host: TrackedHost): boolean {
-    return this.#reported.has(host.hostId) && this.#fresh(host);
+    return (this.#warm || this.#reported.has(host.hostId)) && this.#fresh(host);
   }
 
   #reportingAddresses(): ReadonlySet<string> {

@@ -35,12 +35,19 @@ export class OutageGuard {
     this.#timing = timing;
   }
 
-  /** "ended": the large outage is over, and the timeouts of all hosts must restart. */
-  update(counts: OutageCounts, nowMs: number): OutageLevel | "ended" {
-    if (this.#hostsBefore !== undefined) return this.#whileObserving(this.#hostsBefore, counts, nowMs);
+  /**
+   * "ended": the large outage is over, and the timeouts of all hosts must restart. `areReplaced`: another host reports
+   * from the address of each silent one, so none of them will be back.
+   */
+  update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
     const observe =
       silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY));
+    if (this.#hostsBefore !== undefined) {
+      // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
+      const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
+      return this.#whileObserving(areBack || (areReplaced && !observe), nowMs);
+    }
     if (observe) {
       this.#hostsBefore = hosts;
       this.#backSinceMs = undefined;
@@ -49,10 +56,8 @@ export class OutageGuard {
     return silent > Math.max(BRAKE_SILENT_MIN, hosts * BRAKE_PART) ? "brake" : "none";
   }
 
-  #whileObserving(hostsBefore: number, counts: OutageCounts, nowMs: number): OutageLevel | "ended" {
-    const back = counts.hosts - counts.silent;
-    // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
-    if (back < Math.min(hostsBefore, counts.hosts) * BACK_PART) {
+  #whileObserving(isOver: boolean, nowMs: number): OutageLevel | "ended" {
+    if (!isOver) {
       this.#backSinceMs = undefined;
       return "observe";
     }
