@@ -123,7 +123,7 @@ test("retries that are due together begin in their order, and let the event loop
   for (const expected of [[128], [128, 129], [128, 256, 300]]) {
     const numbers = Array.from({ length: expected.at(-1) ?? 0 }, (_, number) => number);
     const begun: number[] = [];
-    for (const number of numbers) retries.after(50, () => begun.push(number));
+    for (const number of numbers) retries.after(50, { endMs: Infinity, begin: () => begun.push(number) });
     t.mock.timers.tick(50);
     for (const count of expected) {
       await nextTurn();
@@ -131,4 +131,17 @@ test("retries that are due together begin in their order, and let the event loop
     }
     assert.deepEqual(begun, numbers);
   }
+});
+
+test("a retry whose deadline passes behind a backlog ends at once, and only once", async (t) => {
+  let nowMs = 0;
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  t.mock.method(performance, "now", () => nowMs);
+  const retries = new Retries();
+  const ended: number[] = [];
+  for (let count = 0; count < 1_000; count++) retries.after(50, { endMs: Infinity, begin() {} });
+  retries.after(50, { endMs: 200, begin: () => ended.push(nowMs) });
+  t.mock.timers.tick(50);
+  for (; nowMs < 1_000; nowMs += 100) await nextTurn();
+  assert.deepEqual(ended, [200]);
 });

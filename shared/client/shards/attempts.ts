@@ -37,6 +37,8 @@ const BUSY_PAUSE_MAX_MS = 1_000;
 const BUSY_ROUNDS = 4;
 /** This many retries take a few milliseconds. */
 const TURN_RETRIES = 128;
+/** Time between two searches for waiting retries whose deadline has passed. */
+const SWEEP_MS = 100;
 
 export interface Attempt<T> {
   /** Returns a promise, or ends through `settler`. Never throws. */
@@ -94,25 +96,35 @@ export interface Hosts {
  * Without the limit, the retries of a backlog make the turns so long that the backlog grows while the hosts are idle.
  */
 export class Retries {
-  /** The retries that are due, one list for each turn. A turn is scheduled unless this is empty. */
-  readonly #turns: (() => void)[][] = [];
+  /** A turn is scheduled unless this is empty. */
+  #due: Retry[] = [];
+  #sweptMs = 0;
 
-  /** `retry` must not throw. */
-  after(pauseMs: number, retry: () => void): void {
+  after(pauseMs: number, retry: Retry): void {
     setTimeout(this.#enqueue, pauseMs, retry);
   }
 
-  readonly #enqueue = (retry: () => void): void => {
-    const last = this.#turns.at(-1);
-    if (last === undefined) setImmediate(this.#run);
-    if (last !== undefined && last.length < TURN_RETRIES) last.push(retry);
-    else this.#turns.push([retry]);
+  readonly #enqueue = (retry: Retry): void => {
+    if (this.#due.push(retry) === 1) setImmediate(this.#run);
   };
 
   readonly #run = (): void => {
-    for (const retry of this.#turns.shift() ?? NONE) retry();
-    if (this.#turns.length > 0) setImmediate(this.#run);
+    const nowMs = performance.now();
+    if (nowMs - this.#sweptMs >= SWEEP_MS) {
+      this.#sweptMs = nowMs;
+      for (const { endMs, begin } of this.#due) if (endMs <= nowMs) begin();
+      this.#due = this.#due.filter(({ endMs }) => endMs > nowMs);
+    }
+    for (const { begin } of this.#due.splice(0, TURN_RETRIES)) begin();
+    if (this.#due.length > 0) setImmediate(this.#run);
   };
+}
+
+interface Retry {
+  /** The deadline of its call. After that it waits for no turn, because it only has to fail. */
+  readonly endMs: number;
+  /** Must not throw. */
+  readonly begin: () => void;
 }
 
 /** As a `Settler` it takes the end of the attempt in progress. */
@@ -336,7 +348,7 @@ export class Attempts<T> implements Settler<T> {
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);
-    this.#hosts.retries.after(pauseMs, () => this.#beginRound(this.#leftMs()));
+    this.#hosts.retries.after(pauseMs, { endMs: this.#endMs, begin: () => this.#beginRound(this.#leftMs()) });
   }
 
   /** No attempt is in progress here, so an abort has the outcome `rejected`. */
