@@ -46,7 +46,7 @@ const CALLERS = 256;
 /** Longer than the restart of a host. */
 const DOWN_AFTER_MS = 20_000;
 const PATIENT = { timeoutMs: 600_000 };
-const WARMUP_MS = 8_000;
+const WARMUP_MS = 20_000;
 const MAXIMUM_MS = 4_000;
 /** A prime, so that the calls reach all accounts. */
 const STRIDE = 7_919;
