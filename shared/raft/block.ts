@@ -337,24 +337,40 @@ export class EntryCursor {
     this.#at = end;
     const flags = view.getUint8(start + 5);
     let at = start + ENTRY_HEADER_BYTES;
-    let key: RequestKey;
+    const key = blank<RequestKey>();
     if (flags & FLAG_ENTRY_KEY) {
-      key = { replicaId: getU64(view, at), incarnation: view.getUint32(at + 8, true), sequence: getU64(view, at + 12) };
+      key.replicaId = getU64(view, at);
+      key.incarnation = view.getUint32(at + 8, true);
+      key.sequence = getU64(view, at + 12);
       at += 20;
     } else {
-      const { replicaId, incarnation, sequence } = this.#origin;
-      key = { replicaId, incarnation, sequence: sequence + index - block.baseIndex };
+      key.replicaId = this.#origin.replicaId;
+      key.incarnation = this.#origin.incarnation;
+      key.sequence = this.#origin.sequence + index - block.baseIndex;
     }
     let session: EntrySession | undefined;
     if (flags & FLAG_ENTRY_SESSION) {
       session = { clientId: getHex8(view, at), seriesId: getU64(view, at + 8), respondedTo: getU64(view, at + 16) };
       at += 24;
     }
-    const type = view.getUint8(start + 4) as EntryType;
+    const entry = blank<Entry>();
+    entry.index = index;
+    entry.term = block.term;
+    entry.type = view.getUint8(start + 4) as EntryType;
+    entry.key = key;
+    entry.session = session;
     // Takes half the time of `subarray`.
-    const cmd = new Uint8Array(this.#buffer, this.#offset + at, end - at);
-    return { index, term: block.term, type, key, session, cmd };
+    entry.cmd = new Uint8Array(this.#buffer, this.#offset + at, end - at);
+    return entry;
   }
+}
+
+/**
+ * The caller sets all fields. V8 may decide to create all objects of a literal with fields in the old generation, which
+ * nearly doubles the memory of a busy host. A class would avoid that, too, but state machines get plain objects.
+ */
+function blank<T>(): { -readonly [Field in keyof T]: T[Field] } {
+  return {} as T;
 }
 
 /** The entries that an EntryCursor reads, as an iterable. */
