@@ -46,6 +46,8 @@ export class HostOrder {
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
     const nowMs = performance.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
+    // A host that is gone for good would otherwise make every later call sort its hosts.
+    for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
     const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
     return [...wanted].sort((a, b) => rank(a) - rank(b));
   }
