@@ -76,7 +76,7 @@ export interface Outcome {
   readonly bytes: readonly Uint8Array[];
 }
 
-/** What consecutive calls of an entry share. */
+/** The sender of a call. An entry stores it once for consecutive calls. */
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /** A call of an applied entry, with its answer. A class for the same reason as `Stored`. */
