@@ -1,5 +1,7 @@
 /** Clients with real gRPC. They retry a call on another host only if it certainly had no effect. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import * as http2 from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
@@ -260,4 +262,25 @@ test("ShardClient: an abort before anything was sent is reported as having no ef
   stop.abort();
   await assert.rejects(waiting, code("DL_ERR_ABORTED"));
   assert.equal(good.calls.length, 0);
+});
+
+test("a stream that a proxy resets is a lost connection, not a canceled call", async (t) => {
+  const host = await fakeHost(t, async () => Uint8Array.of(7));
+  const upstream = http2.connect(`http://${host.address}`).on("error", () => {});
+  const proxy = http2.createServer().listen(0, "127.0.0.1");
+  // It lets the host's greeting pass, and resets the stream at the first call.
+  proxy.on("stream", (stream, headers) => {
+    const request = upstream.request(headers).on("error", () => {});
+    request.once("data", (greeting) => {
+      stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
+      stream.write(greeting);
+    });
+    stream.once("data", () => stream.close(http2.constants.NGHTTP2_CANCEL));
+  });
+  t.after(() => proxy.close());
+  await once(proxy, "listening");
+  const client = new HostClient(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+  t.after(() => client.close());
+  await assert.rejects(client.propose(SHARD, Uint8Array.of(1)), code("DL_ERR_UNREACHABLE", "unknown"));
+  await assert.rejects(client.info(), code("DL_ERR_UNREACHABLE"));
 });

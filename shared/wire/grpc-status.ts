@@ -101,7 +101,7 @@ function toOpError(error: unknown): OpError {
   return new OpError("DL_ERR_INTERNAL");
 }
 
-/** Converts the error of a failed call to an OpError. Never throws. */
+/** Converts the error of a call that failed, and that this side did not cancel, to an OpError. Never throws. */
 export function opErrorOf(error: ServiceError): OpError {
   const [trailer] = error.metadata?.get(ERROR_TRAILER) ?? [];
   if (!Buffer.isBuffer(trailer)) return withoutTrailer(error);
@@ -143,7 +143,8 @@ function withoutTrailer(error: ServiceError): OpError {
     case status.DEADLINE_EXCEEDED:
       return new OpError("DL_ERR_TIMEOUT", undefined, options);
     case status.CANCELLED:
-      return new OpError("DL_ERR_CANCELED", undefined, options);
+      // A proxy may reset a stream, and Node reports some closed sockets in this way.
+      return new OpError("DL_ERR_UNREACHABLE", "the stream was reset", options);
     case status.UNIMPLEMENTED:
       return new OpError("DL_ERR_NOT_IMPLEMENTED", error.details, options);
     case status.INTERNAL:

@@ -343,7 +343,10 @@ export function callUnary<Request, Reply>(
     const { path, requestSerialize, responseDeserialize } = method;
     const metadata = options.metadata ?? new EmptyMetadata();
     const limits = { deadline: Date.now() + options.timeoutMs };
-    const cancel = () => call.cancel();
+    const cancel = (): void => {
+      fail(new OpError("DL_ERR_CANCELED"));
+      call.cancel();
+    };
     const call = client.makeUnaryRequest(
       path,
       requestSerialize,
