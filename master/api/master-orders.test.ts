@@ -37,7 +37,7 @@ async function created(d: Deployment, key: string, count = 1): Promise<readonly 
 }
 
 async function roles(d: Deployment): Promise<Record<string, string>> {
-  const { masters } = await d.call(MASTER_SERVICE.status, {});
+  const { masters } = await d.status();
   return Object.fromEntries(masters.map((m) => [String(m.replicaId), m.role ?? ""]));
 }
 
@@ -116,7 +116,7 @@ describe("membership of the masters", () => {
     const master = await d.openMasterAt("rebuilt", raftAddress);
     assert.equal(master.replicaId, replicaId);
     const status = await eventually("it watches", async () => {
-      const now = await d.call(MASTER_SERVICE.status, {});
+      const now = await d.status();
       return now.mode === "observeOnly" ? now : undefined;
     });
     assert.match(status.reason, /shard 0 was rebuilt \(lineage 1\)/);

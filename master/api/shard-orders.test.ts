@@ -105,7 +105,7 @@ describe("commands for shards and hosts", () => {
     assert.equal(forecast.plan.length, 2);
     assert.equal(forecast.shard?.voters, 2);
     await d.call(MASTER_SERVICE.setScheduler, { paused: true, ...WHO });
-    const status = await d.call(MASTER_SERVICE.status, {});
+    const status = await d.status();
     assert.deepEqual([status.mode, status.reason], ["paused", "paused: test (by ann@ops)"]);
     await change(["voters", "witnesses"], { voters: 3, witnesses: 0 });
     const paused = await d.call(MASTER_SERVICE.getPlan, { shardId: 1 });

@@ -200,6 +200,17 @@ export class Deployment {
     return callUnary(client, method, request, PATIENT);
   }
 
+  /** The leader's status. A master that reaches no leader answers with its own knowledge, which may be old. */
+  status() {
+    return eventually("the leader gives the status", async () => {
+      for (const replicaId of this.masters.keys()) {
+        const status = await this.callAt(replicaId, MASTER_SERVICE.status, {});
+        if (status.mode !== "following") return status;
+      }
+      return undefined;
+    });
+  }
+
   leaderId(): Promise<number> {
     return eventually("a master leads", () => {
       for (const [id, { master }] of this.masters) if (master.loop.lastPlan !== undefined) return id;

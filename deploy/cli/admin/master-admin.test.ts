@@ -16,8 +16,7 @@ test("a dead master is removed before its successor can vote, and the status lis
   const [next = "", spare = ""] = (await freePortTriples(2)).map((port) => `127.0.0.1:${port}`);
   d.spares = [spare];
   await Promise.all([1, 2, 3].map((id) => d.openMaster(id)));
-  const status = () => d.call(MASTER_SERVICE.status, {});
-  await eventually("the masters run", async () => (await status()).mode === "running");
+  await eventually("the masters run", async () => (await d.status()).mode === "running");
   // The pause keeps the spare out of it.
   await d.call(MASTER_SERVICE.setScheduler, { paused: true, reason: "test", by: "test" });
   const drumline = (line: string) => {
@@ -28,16 +27,16 @@ test("a dead master is removed before its successor can vote, and the status lis
   const leaderId = await d.leaderId();
   const dead = d.members.find(({ replicaId }) => replicaId !== leaderId) ?? assert.fail();
   await d.closeMaster(dead.replicaId);
-  await eventually("it is missed", async () => (await status()).masters.some((m) => m.reachable !== true));
+  await eventually("it is missed", async () => (await d.status()).masters.some((m) => m.reachable !== true));
   const replacing = drumline(`master replace ${dead.raftAddress} ${next} --yes`);
   await eventually("it is removed", async () => {
-    const addresses = (await status()).masters.map((m) => m.raftAddress);
+    const addresses = (await d.status()).masters.map((m) => m.raftAddress);
     return addresses.includes(next) && !addresses.includes(dead.raftAddress);
   });
   await d.openMasterAt("next", next);
   await replacing;
   assert.deepEqual(
-    (await status()).masters.map((m) => m.role),
+    (await d.status()).masters.map((m) => m.role),
     ["voter", "voter", "voter"],
   );
 });

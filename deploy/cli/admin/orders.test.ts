@@ -108,13 +108,13 @@ test("an order for good exits 1 without --yes, and 0 with --dry-run; both change
   const after = await d.call(MASTER_SERVICE.listHosts, {});
   assert.ok(after.hosts.every((host) => host.wanted === "none"));
   assert.equal((await d.call(MASTER_SERVICE.getShard, { shardId: 1 })).state, "healthy");
-  assert.equal((await d.call(MASTER_SERVICE.status, {})).masters.length, 3);
+  assert.equal((await d.status()).masters.length, 3);
 });
 
 test("an operator sets the defaults of new shards and the bandwidth of snapshots", async (t) => {
   const d = await Deployment.open(t, 1);
   const drumline = command(d);
-  await eventually("all masters know both", async () => (await d.call(MASTER_SERVICE.status, {})).featureLevel >= 2);
+  await eventually("all masters know both", async () => (await d.status()).featureLevel >= 2);
   assert.match((await drumline("shard defaults --voters 1 --place vary=zone")).stdout, /1 +0 +0 +vary=zone/);
   assert.equal((await drumline("shard create --app kv")).code, 0);
   assert.equal((await drumline("keyspace create accounts --app kv --shards 1 --no-place")).code, 0);

@@ -101,11 +101,11 @@ test("the spare that runs replaces a dead master, and votes only after the remov
   const leaderId = await d.leaderId();
   const dead = [1, 2, 3].find((id) => id !== leaderId) ?? 0;
   const rolesAt = async (): Promise<Map<string, string>> => {
-    const { masters } = await d.call(MASTER_SERVICE.status, {});
+    const { masters } = await d.status();
     return new Map(masters.map((m) => [m.raftAddress ?? "", m.role ?? ""]));
   };
   await eventually("the deployment is initialised", async () => {
-    return (await d.call(MASTER_SERVICE.status, {})).mode === "running";
+    return (await d.status()).mode === "running";
   });
   const asked = () => d.call(MASTER_SERVICE.status, { spareAddress: spare });
   assert.deepEqual(
