@@ -23,10 +23,14 @@ test("a killed host is replaced, on nats-server", { skip: skipWithoutNatsServer(
   await awaitWrites(loaded.load, limit, 50);
   await awaitStrength(loaded.shardIds, loaded);
   const operations = await loaded.cluster.control.operations({ finished: true });
-  for (const { shardId } of before.clusterInfo) {
+  assert.ok(operations.some(({ kind }) => kind === "replace"));
+  for (const { shardId, replicaId } of before.clusterInfo) {
+    // A move that was under way when the host died takes the place of a repair.
+    const own = operations.filter((operation) => operation.shardId === shardId);
+    const isVictim = (step: string): boolean => step.endsWith(` replica ${replicaId} on ${before.hostId}`);
     assert.ok(
-      operations.some((operation) => operation.kind === "replace" && operation.shardId === shardId),
-      `shard ${shardId} was not repaired by an operation`,
+      own.some(({ kind, steps }) => (kind === "replace" || kind === "move") && steps.some(isVictim)),
+      `replica ${replicaId} of shard ${shardId} was not replaced by an operation: ${JSON.stringify(own)}`,
     );
   }
   await awaitWrites(loaded.load, limit, 50);
