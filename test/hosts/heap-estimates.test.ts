@@ -17,8 +17,12 @@ function liveBytes(): number {
   return getHeapStatistics().used_heap_size;
 }
 
+/** Keeps the machines alive. V8 may keep an unused one for a while, and then free it during the next measurement. */
+const measured: unknown[] = [];
+
 /** `fill` runs twice, so that compiled code and caches do not count. */
 async function compare(estimate: () => number, fill: (round: number) => Promise<void> | void): Promise<void> {
+  measured.push(estimate);
   await fill(0);
   const [estimated, live] = [estimate(), liveBytes()];
   await fill(1);

@@ -137,7 +137,7 @@ test("undelivered messages, failed messages and stored answers are refused withi
     assert.ok(used(kind) > 2 * MIB && used(kind) < 6 * MIB, `${kind}: ${used(kind)}`);
 });
 
-test("a budget counts what its items take of the real heap", async () => {
+test("a budget counts what its items take of the real heap", async (t) => {
   const ITEMS = 4_000;
   const fills: Record<string, (host: ReturnType<typeof open>, n: number) => Promise<unknown>> = {
     effects: ({ shards }, n) => shards.send(`1-${n}`, "begin", ["fail", 1]),
@@ -163,6 +163,7 @@ test("a budget counts what its items take of the real heap", async () => {
     }
     const [real = 0, counted = 0] = [0, 1].map((at) => ((sizes[1]?.[at] ?? 0) - (sizes[0]?.[at] ?? 0)) / ITEMS);
     assert.ok(real < 1.25 * counted && counted < 2 * real, `${kind}: ${real} bytes each, counted as ${counted}`);
-    for (const id of SHARDS) host.shards.machine(id).close();
+    // V8 may keep an unused host for a while, and then free it in the middle of the next measurement.
+    for (const id of SHARDS) t.after(() => host.shards.machine(id).close());
   }
 });
