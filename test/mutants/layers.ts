@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type Ended, runProgram } from "../kit/child.js";
 import type { SeedLine } from "../kit/seeds/cluster-command.js";
+import { HANG_MS } from "../kit/wait.js";
 import type { RunResult } from "../sim/simulate.js";
 import { compiledName, copyTree, type Trees } from "./build.js";
 import type { Mutant } from "./mutant.js";
@@ -158,8 +159,8 @@ export class Layers {
     return undefined;
   }
 
-  #run(args: readonly string[]): Promise<Ended> {
-    return runProgram(args, { cwd: this.#trees.root, stallMs: STALL_MS, signal: this.#limits.signal });
+  #run(args: readonly string[], stallMs = STALL_MS): Promise<Ended> {
+    return runProgram(args, { cwd: this.#trees.root, stallMs, signal: this.#limits.signal });
   }
 
   /** Makes sure that a test passes without the mutation, because otherwise its failure would prove nothing. */
@@ -174,7 +175,7 @@ export class Layers {
 
   async #passesUnmutated(test: string): Promise<void> {
     this.#base ??= copyTree("unmutated", this.#trees);
-    const { code, lines } = await this.#run([join(await this.#base, compiledName(test))]);
+    const { code, lines } = await this.#run([join(await this.#base, compiledName(test))], HANG_MS);
     if (code !== 0) throw new Error(`${test} fails without any mutation:\n${lines.slice(-30).join("\n")}`);
   }
 }

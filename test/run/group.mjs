@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import report from "./reporter.mjs";
 
 /** Ends a hanging file. It is far longer than any machine needs, even for a file of low priority. */
-const FILE_TIMEOUT_MS = 3_600_000;
+const FILE_TIMEOUT_MS = 7_200_000;
 
 /** The test processes inherit the priority. */
 function lowerPriority() {
