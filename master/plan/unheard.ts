@@ -66,17 +66,26 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
   return leader === undefined || leader.isLeader ? undefined : confirmed?.voters.get(leader.replicaId);
 }
 
-/** The host of the last reported leader, if it is unheard and no member that reports has given that leader up. */
+/**
+ * The host of the last reported leader, if it is unheard and no member that reports has given that leader up. While the
+ * host is being asked, only a later term speaks against it: a member that misses its leader may itself be cut off.
+ */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const { image } = ctx.view;
-  const claim = image.leaderOf(shardId, (hostId) => ctx.fresh(hostId) || ctx.host(hostId)?.unheard === true);
+  const claim = image.leaderOf(shardId, (id) => ctx.fresh(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id));
   if (claim === undefined || ctx.fresh(claim.hostId)) return undefined;
   const { replicaId, term } = claim.info;
   const isGivenUp = image.replicasOf(shardId).some(({ hostId, info }) => {
     if (info === undefined || info.pending || info.fault !== "" || !ctx.fresh(hostId)) return false;
-    return info.term > term || (info.term === term && info.leaderId !== replicaId);
+    return info.term > term || (info.term === term && info.leaderId !== replicaId && !isAsked(ctx, claim.hostId));
   });
   return isGivenUp ? undefined : claim.hostId;
+}
+
+/** A master that begins to lead also asks the hosts that have long been silent. They do not count. */
+function isAsked(ctx: PlanContext, hostId: HostId): boolean {
+  const host = ctx.host(hostId);
+  return host?.inquiry?.kind === "pending" && host.ageMs <= ctx.view.config.timing.downMs;
 }
 
 /**

@@ -20,14 +20,19 @@ class World {
     const { system } = world;
     await world.run.begin();
     world.run.clients.stop();
-    for (const number of hosts) {
-      system.broker.cut(system.busNameOf(number) ?? "");
-      system.unlinkedSince.set(number, system.world.nowMs);
-    }
+    world.silence(hosts);
     const masters = system.masterMachines.map(({ address }) => address);
     system.cluster.network.partition(masters, world.addressesOf(apart));
     await system.world.run(4 * system.timing.downMs);
     return world;
+  }
+
+  silence(hosts: readonly number[]): void {
+    const { system } = this;
+    for (const number of hosts) {
+      system.broker.cut(system.busNameOf(number) ?? "");
+      system.unlinkedSince.set(number, system.world.nowMs);
+    }
   }
 
   addressesOf(numbers: readonly number[]): string[] {
@@ -48,6 +53,16 @@ class World {
 
   get health(): string | undefined {
     return this.leading.plan.shards.find(({ shardId }) => shardId === this.shardId)?.health;
+  }
+
+  /** The values of `health` in the plans of this time, in the order in which they first appear. */
+  async healthDuring(totalMs: number): Promise<(string | undefined)[]> {
+    const seen = new Set<string | undefined>();
+    for (let ms = 0; ms < totalMs; ms += 5) {
+      await this.system.world.run(5);
+      if (this.system.leader()?.master.loop.lastPlan !== undefined) seen.add(this.health);
+    }
+    return [...seen];
   }
 
   recover(more: { shards?: { shardId: number }[]; giveUp?: HostId[]; planHash?: string } = {}) {
@@ -157,11 +172,36 @@ test("a shard stays available between the reports of its old and its new leader"
     const leader = voters.map(([, id]) => hostOf(id)).find((host) => host.getShardInfo(shardId).isLeader);
     await system.world.until((leader ?? assert.fail()).syncRequestLeaderTransfer(shardId, replicaId));
     assert.equal(hostOf(hostId).getShardInfo(shardId).isLeader, true);
-    for (let ms = 0; ms < 3 * system.timing.reportIntervalMs; ms += 20) {
-      await system.world.run(20);
-      seen.add(world.health);
-    }
+    for (const health of await world.healthDuring(3 * system.timing.reportIntervalMs)) seen.add(health);
   }
   assert.deepEqual(seen, new Set([undefined, "degraded"]));
+  world.assertSafe();
+});
+
+/** The only host that still reports loses the shard's leader. Returns the two others. */
+function cutOffFollower(world: World): number[] {
+  const { system, shardId } = world;
+  const follower = [0, 1, 2].find((number) => !system.cluster.host(number).getShardInfo(shardId).isLeader);
+  const others = [0, 1, 2].filter((number) => number !== follower);
+  system.cluster.network.partition(world.addressesOf([follower ?? assert.fail()]), world.addressesOf(others));
+  world.silence(others);
+  return others;
+}
+
+test("a follower that is cut off does not make its shard unavailable while the leader's host is asked", async () => {
+  const world = await World.withSilent([]);
+  cutOffFollower(world);
+  assert.deepEqual(await world.healthDuring(2 * world.system.timing.downMs), [undefined, "degraded"]);
+  world.assertSafe();
+});
+
+test("a leader that does not answer is given up, and the next leading master does not count on it again", async () => {
+  const world = await World.withSilent([]);
+  const { system, run } = world;
+  for (const number of cutOffFollower(world)) run.kill(number);
+  assert.equal((await world.healthDuring(2 * system.timing.downMs)).at(-1), "quorumLost");
+  run.kill(system.leader()?.number ?? assert.fail());
+  const seen = await world.healthDuring(2 * system.timing.downMs);
+  assert.deepEqual([seen.includes("degraded"), seen.at(-1)], [false, "quorumLost"]);
   world.assertSafe();
 });
