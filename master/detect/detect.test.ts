@@ -419,6 +419,22 @@ test("D8: observing ends when 90 % are back for a while, with fresh timers, or b
   assert.equal(d.mode, "observer", "three of the other five are still silent");
 });
 
+test("D8: when an outage ends, hosts that report stay fresh, and a silent one gets a full timeout", () => {
+  const b = new Bench(10).lead();
+  b.misses.set("h10", "h1");
+  for (const hostId of b.hosts.slice(0, 5)) b.silent.add(hostId);
+  b.run(2 * T.downMs);
+  assert.deepEqual([b.mode, b.state("h1")], ["observer", "Down"]);
+  for (const hostId of b.hosts.slice(1)) b.silent.delete(hostId);
+  for (let ms = 0; ms < 2 * T.outageExitMs && b.mode === "observer"; ms += STEP) b.run(STEP);
+  const unheard = b.hosts.filter((hostId) => b.detector.view().hosts.get(hostId)?.fresh !== true);
+  assert.deepEqual([b.mode, unheard], ["normal", ["h1"]]);
+  b.run(T.downMs);
+  assert.equal(b.state("h1"), "Disconnected");
+  b.run(STEP);
+  assert.equal(b.state("h1"), "Down");
+});
+
 test("D8: an outage names the hosts that it waits for; they have members, and were not silent long before", () => {
   const excuses: ((b: Bench) => void)[] = [
     (b) => b.register({ empty: true }, "h3"),

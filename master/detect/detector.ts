@@ -315,7 +315,7 @@ export class FailureDetector {
     this.#warm ||= this.#isWarm(known >= counted * KNOWN_PART, unreported, taken);
     const areReplaced = awaited.every((hostId) => taken.has(this.#hosts.get(hostId)?.registered?.raftAddress ?? ""));
     const level = this.#outage.update(outage, nowMs, areReplaced);
-    if (level === "ended") for (const host of this.#hosts.values()) this.#restartTtl(host);
+    if (level === "ended") for (const host of this.#hosts.values()) if (!this.#fresh(host)) this.#restartTtl(host);
     this.#outageLevel = level === "ended" ? "none" : level;
   }
 

@@ -36,7 +36,7 @@ export class OutageGuard {
   }
 
   /**
-   * "ended": the large outage is over, and the timeouts of all hosts must restart. `areReplaced`: another host reports
+   * "ended": the large outage is over, and the timeouts of silent hosts restart. `areReplaced`: another host reports
    * from the address of each silent one, so none of them will be back.
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
