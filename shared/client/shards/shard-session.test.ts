@@ -66,6 +66,8 @@ test("unknown outcomes are retried under the same series until answered, then th
 test("after an unknown attempt, only a reply determines the outcome (P38)", async () => {
   const session = await ShardSession.open(new Script(UNKNOWN, BUSY), undefined);
   await assert.rejects(session.propose(COMMAND), failsAs("DL_ERR_SYSTEM_BUSY", "unknown"));
+  const aborted = await ShardSession.open(new Script(UNKNOWN, new OpError("DL_ERR_ABORTED")), undefined);
+  await assert.rejects(aborted.propose(COMMAND), failsAs("DL_ERR_CANCELED", "unknown"));
   const evicted = await ShardSession.open(new Script(UNKNOWN, LOST), undefined);
   await assert.rejects(evicted.propose(COMMAND), failsAs("DL_ERR_SESSION_NOT_FOUND", "unknown"));
   await assert.rejects(evicted.retry(), failsAs("DL_ERR_INVALID_SESSION", "rejected"));

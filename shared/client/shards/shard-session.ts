@@ -137,6 +137,7 @@ export class ShardSession {
     if (lost) this.#session = undefined;
     else if (applied) this.#session = next(proposal.session);
     if (!uncertain || !isOpError(error) || error.outcome !== "rejected") return error;
+    if (error.code === "DL_ERR_ABORTED") return new OpError("DL_ERR_CANCELED");
     const what = `an earlier attempt may have been applied; the last attempt failed: ${error.message}`;
     return new OpError(error.code, what, { outcome: "unknown", cause: error });
   }

@@ -21,6 +21,21 @@ test("after two silent hosts only these get the call", () => {
   assert.match(String(silent.explain(FOLLOWS)), /a and b fell silent/);
 });
 
+test("an abort is DL_ERR_CANCELED once an attempt may have been applied, however many hosts are silent", () => {
+  const silent = new SilentHosts();
+  const endOf = (given: "DL_ERR_ABORTED" | "DL_ERR_CANCELED"): string => {
+    const { code, outcome } = silent.explain(new OpError(given)) as OpError;
+    return `${code} ${outcome}`;
+  };
+  silent.note("a", DOWN);
+  assert.equal(endOf("DL_ERR_ABORTED"), "DL_ERR_ABORTED rejected");
+  for (const address of ["a", "b"]) {
+    silent.note(address, LATE);
+    assert.equal(endOf("DL_ERR_ABORTED"), "DL_ERR_CANCELED unknown");
+    assert.equal(endOf("DL_ERR_CANCELED"), "DL_ERR_CANCELED unknown");
+  }
+});
+
 test("a third host gets the call when a late one has lost its leadership", () => {
   const silent = afterTwoLateHosts();
   silent.note("a", FOLLOWS);
