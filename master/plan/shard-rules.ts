@@ -84,7 +84,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = troubleLines(facts);
   const waits = [...stalls, graceText(ctx, facts), step.waiting, ...rest.flatMap((r) => r.waiting)];
-  waits.push(troubles(facts), unkept(ctx, facts));
+  waits.push(troubles(ctx, facts), unkept(ctx, facts));
   const health = healthOf(ctx, facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
@@ -272,12 +272,15 @@ function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
 const UNHEARD = "is running, but no leader can reach it";
 
 /** Members that have a problem and are not being replaced. Only the status shows them. */
-function troubles(facts: ShardFacts | undefined): string {
+function troubles(ctx: PlanContext, facts: ShardFacts | undefined): string {
+  if (facts === undefined) return "";
   const texts: string[] = [];
-  for (const m of facts?.members ?? []) {
+  for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // Until a change of the members is recorded, no leader confirms any of them.
-    if (m.condition === "unconfirmed" && facts?.toConfirm !== undefined) continue;
+    if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
+    // Neither does a leader whose reports are missing.
+    if (m.condition === "unconfirmed" && m.waiting === "" && facts.leader === undefined && isLed(ctx, facts)) continue;
     const text =
       m.condition === "running" ? `lags at index ${m.match}` : m.condition === "unconfirmed" ? UNHEARD : m.condition;
     const why = m.waiting === "" ? "" : ` (${m.waiting})`;

@@ -87,6 +87,7 @@ test("hosts that answer only through another one keep their shards available, an
   const { system, shardId } = world;
   const { plan, view } = world.leading;
   assert.equal(plan.unavailableShards, 0);
+  assert.doesNotMatch(plan.shards.map(({ waiting }) => waiting).join(), /no leader can reach it/);
   assert.match(view.detector.reasons.join(), /^large outage[^;]*; check NATS, because these answer/);
   assert.match(view.detector.hosts.get(system.hostIdOf(1))?.reason ?? "", /answers on its API port/);
   assert.deepEqual((await world.recover()).shards, []);
