@@ -133,6 +133,8 @@ function fieldsFrom(reason: string, lateMs: number): ErrorFields {
 
 /** Returns the same error with another outcome. */
 export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
+  // DL_ERR_ABORTED tells the caller that nothing happened.
+  if (error.code === "DL_ERR_ABORTED" && outcome === "unknown") return new OpError("DL_ERR_CANCELED");
   return error.outcome === outcome ? error : copyError(error, { outcome });
 }
 

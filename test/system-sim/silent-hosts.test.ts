@@ -60,7 +60,7 @@ class World {
     const seen = new Set<string | undefined>();
     for (let ms = 0; ms < totalMs; ms += 5) {
       await this.system.world.run(5);
-      if (this.system.leader()?.master.loop.lastPlan !== undefined) seen.add(this.health);
+      seen.add(this.system.leader()?.master.loop.lastPlan === undefined ? "no plan" : this.health);
     }
     return [...seen];
   }

@@ -4,11 +4,12 @@
  * Invariant: a page is written once. Its parts go to the successors under the id of the page, and these have inherited
  * the answers of their parent.
  */
-import { copyError, isOpError } from "../../errors.js";
+import { isOpError } from "../../errors.js";
 import { type ImportPage, type Operate, type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
+import { errorWithOutcome } from "../../wire/grpc-status.js";
 import type { Successors } from "./successors.js";
 
 export interface KeyedShards {
@@ -43,7 +44,7 @@ export async function writePage(
       if (!isOpError(error)) throw error;
       // The parent has written the page, and its answer was lost. A shard that has the answer writes nothing.
       if (error.code === "DL_ERR_CALL_ID_REUSED") return await storedAnswer(shards, child, write);
-      throw isUnsure ? copyError(error, { outcome: "unknown" }) : error;
+      throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
   }
   return written;

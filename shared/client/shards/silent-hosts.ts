@@ -47,8 +47,8 @@ export class SilentHosts {
    */
   explain(error: unknown): unknown {
     if (!this.#isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
-    if (error.code === "DL_ERR_ABORTED") return new OpError("DL_ERR_CANCELED");
-    if (error.code === "DL_ERR_CANCELED" || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
+    const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
+    if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
     // The last error often only says that a host is not the leader.
     const what = `${[...this.#silent.keys()].join(" and ")} fell silent during this call, which may be the reason`;
     return new OpError("DL_ERR_UNREACHABLE", what, { outcome: "unknown" });
