@@ -70,14 +70,20 @@ test("missing rows are detected, and damaged pages by a child process, both with
       await damaged.close();
     }
 
-    // The page size in the first meta page. LMDB crashes the process on such a file.
     const file = join(root, "data.mdb");
     const bytes = await readFile(file);
-    bytes.fill(0x5a, 24, 48);
-    await writeFile(file, bytes);
-    const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message: /LMDB damaged: .*data\.mdb: reading it ended with SIG/ };
-    await assert.rejects(lmdbCheckpointFactory(crc32)(root), corrupt);
-    await assert.rejects(lmdbCheckpointFactory(crc32, { readOnly: true })(root), corrupt);
+    const damages = [
+      // LMDB refuses a file whose first meta page is wrong.
+      { start: 24, end: 48, message: /LMDB damaged: .*data\.mdb: reading it ended with MDB_INVALID/ },
+      // It trusts the pages behind the meta pages, and crashes the process on them.
+      { start: bytes.length / 2, end: bytes.length, message: /LMDB damaged: .*data\.mdb: reading it ended with SIG/ },
+    ];
+    for (const { start, end, message } of damages) {
+      await writeFile(file, Buffer.from(bytes).fill(0x5a, start, end));
+      const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message };
+      await assert.rejects(lmdbCheckpointFactory(crc32)(root), corrupt);
+      await assert.rejects(lmdbCheckpointFactory(crc32, { readOnly: true })(root), corrupt);
+    }
   } finally {
     await rm(root, { recursive: true });
   }
