@@ -14,7 +14,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import problemOfNode from "../node-version.cjs";
-import { build, buildPackage, Failure, npmCommand, root } from "./build.mjs";
+import { build, Failure, npmCommand, root } from "./build.mjs";
 import { withProgress } from "./progress.mjs";
 
 // All child processes inherit this; deploy/command.cjs gives the reason.
@@ -22,11 +22,11 @@ process.env.UV_THREADPOOL_SIZE ??= "16";
 
 /**
  * Verbs that are a program in dist. They are imported into this process, so that signals and exit codes need no
- * forwarding.
+ * forwarding. `scope` is the part of the build that a program needs, by default everything.
  */
 const PROGRAMS = {
-  demo: { file: "deploy/cli/main.js", args: ["demo"] },
-  example: { file: "examples/main.js", args: [] },
+  demo: { file: "deploy/cli/main.js", args: ["demo"], scope: "run" },
+  example: { file: "examples/main.js", args: [], scope: "run" },
   sim: { file: "test/sim/simulators.js", args: [] },
   golden: { file: "test/golden/main.js", args: [] },
   "golden:rewrite": { file: "test/golden/main.js", args: ["--rewrite"] },
@@ -69,13 +69,13 @@ async function main(verb, args) {
   checkNode();
   checkPlatform();
   if (verb === "prepare") {
-    if (hasTools()) await withProgress(() => install().then(buildPackage));
+    if (hasTools()) await withProgress(() => install().then(() => build("package")));
     return 0;
   }
   await install();
   if (verb === "lint") return await biome("ci", ".", ...args);
   if (verb === "fix") return await biome("check", "--write", ".", ...args);
-  await build();
+  await build(PROGRAMS[verb]?.scope);
   if (verb === "build") return 0;
   if (verb === "docs") return await generateDocs();
   if (verb === "test" || verb.startsWith("test:")) {

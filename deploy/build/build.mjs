@@ -21,9 +21,18 @@ const SOURCE_FOLDERS = ["shared", "nodehost", "master", "deploy", "test", "examp
 const GEN_STAMP = join(root, "proto", "gen", ".stamp");
 const DIST_STAMP = join(root, "dist", ".stamp");
 const BUILD_INFO = join(root, "dist", ".tsbuildinfo");
+const GEN_TYPES = join(root, "proto", "gen", "drumline.d.ts");
+const PACKAGE_PROJECT = "deploy/build/tsconfig.package.json";
 
-/** What tsc compiles. `package` leaves out the tests and the type check, and gives the same output for the rest. */
-const PROJECTS = { all: "tsconfig.json", package: "deploy/build/tsconfig.package.json" };
+/**
+ * The arguments of tsc for each scope of a build. A scope includes the ones before it, and all give the same JavaScript:
+ * `run` is the product and its examples, `package` adds their declarations, and `all` the tests and the type check.
+ */
+const SCOPES = {
+  run: ["-p", PACKAGE_PROJECT, "--declaration", "false", "--noResolve"],
+  package: ["-p", PACKAGE_PROJECT],
+  all: ["-p", "tsconfig.json"],
+};
 
 /** An error that the user must correct: shown as one line, without a stack trace. */
 export class Failure extends Error {
@@ -33,19 +42,14 @@ export class Failure extends Error {
   }
 }
 
-/** Runs the steps that are out of date. `onlyGen` stops after proto/gen. Throws a Failure. */
-export async function build(options = {}) {
-  await buildGen(options.force === true);
-  if (options.onlyGen !== true) await buildDist("all", options.force === true);
-}
-
 /**
- * Builds what an installed package needs. A checkout that was built with its tests stays that way, because tsc's record of
- * that build is only right if nothing else writes to dist.
+ * Runs the steps that are out of date for a scope. Throws a Failure. A checkout that was built with its tests stays that
+ * way, because tsc's record of that build is only right if nothing else writes to dist.
  */
-export async function buildPackage() {
-  await buildGen(false);
-  await buildDist(existsSync(BUILD_INFO) ? "all" : "package", false);
+export async function build(wanted = "all", { onlyGen = false, force = false } = {}) {
+  const scope = existsSync(BUILD_INFO) ? "all" : wanted;
+  await buildGen(scope !== "run", force);
+  if (!onlyGen) await buildDist(scope, force);
 }
 
 /** All files with one of the endings in the given folders, as sorted paths relative to the root. */
@@ -70,10 +74,11 @@ export function npmCommand() {
   return ["npm", []];
 }
 
-async function buildGen(force) {
+async function buildGen(withTypes, force) {
   const protos = listFiles(["proto"], ".proto");
   const stamp = contentHash([...protos, "deploy/build/build.mjs", "node_modules/protobufjs-cli/package.json"]);
-  if (protos.length === 0 || (!force && readStamp(GEN_STAMP) === stamp)) return;
+  const isCurrent = readStamp(GEN_STAMP) === stamp && (!withTypes || existsSync(GEN_TYPES));
+  if (protos.length === 0 || (isCurrent && !force)) return;
   say(`generating proto/gen from ${protos.length} files`);
   const target = join(root, "proto", "gen");
   const fresh = `${target}.new`;
@@ -86,7 +91,7 @@ async function buildGen(force) {
   const pbjs = ["-t", "static-module", "-w", "esm", "-r", messages, "--force-number", "--no-service", "--no-verify"];
   await run("protobufjs-cli/bin/pbjs", [...pbjs, "--no-delimited", "--no-typeurl", "-o", js, ...protos]);
   forceNumbers(js);
-  await run("protobufjs-cli/bin/pbts", ["-o", join(fresh, "drumline.d.ts"), js]);
+  if (withTypes) await run("protobufjs-cli/bin/pbts", ["-o", join(fresh, basename(GEN_TYPES)), js]);
   dropComments(js);
   writeFileSync(join(fresh, ".stamp"), stamp);
   rmSync(target, { recursive: true, force: true });
@@ -123,15 +128,17 @@ function dropComments(path) {
 
 async function buildDist(scope, force) {
   const sources = listFiles(SOURCE_FOLDERS, ".ts");
-  const settings = ["tsconfig.json", PROJECTS[scope], "package.json", "node_modules/typescript-native/package.json"];
-  const stamp = `${scope} ${statHash(sources)} ${contentHash(settings)} ${readStamp(GEN_STAMP)}`;
-  if (!force && readStamp(DIST_STAMP) === stamp) return;
+  const settings = ["tsconfig.json", PACKAGE_PROJECT, "package.json", "node_modules/typescript-native/package.json"];
+  const inputs = `${statHash(sources)} ${contentHash(settings)} ${readStamp(GEN_STAMP)}`;
+  const scopes = Object.keys(SCOPES);
+  const isCurrent = scopes.slice(scopes.indexOf(scope)).some((built) => readStamp(DIST_STAMP) === `${built} ${inputs}`);
+  if (isCurrent && !force) return;
   say(scope === "all" ? `compiling ${sources.length} files` : "compiling the package, without its tests");
   rmSync(DIST_STAMP, { force: true });
   removeOrphans(new Set(sources));
-  await run("typescript-native/bin/tsc", ["-p", PROJECTS[scope]]);
+  await run("typescript-native/bin/tsc", SCOPES[scope]);
   await bundleBrowserClient();
-  writeFileSync(DIST_STAMP, stamp);
+  writeFileSync(DIST_STAMP, `${scope} ${inputs}`);
 }
 
 /** Writes `drumline/browser` as the one file that `attach` serves. It fails if the client imports a module of Node. */
@@ -193,7 +200,7 @@ function say(text) {
 
 if (process.argv[1] !== undefined && resolve(process.argv[1]) === [root, "deploy", "build", "build.mjs"].join(sep)) {
   const flags = new Set(process.argv.slice(2));
-  build({ onlyGen: flags.has("--gen"), force: flags.has("--force") }).catch((error) => {
+  build("all", { onlyGen: flags.has("--gen"), force: flags.has("--force") }).catch((error) => {
     say(error.message);
     process.exitCode = 1;
   });
