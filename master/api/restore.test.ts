@@ -23,7 +23,11 @@ test("all hosts are lost: one command brings the shards back from a backup, on n
 
   const lost = [0, 1, 2].map((i) => d.hosts.get(i)?.hostId ?? "");
   for (const i of [0, 1, 2]) await d.closeHost(i);
+  const isOutage = async () => (await d.status()).mode === "observing";
+  await eventually("the masters see a large outage", isOutage);
   await Promise.all([3, 4, 5].map((i) => d.openHost(i)));
+  // The end of the outage gives silent hosts a new timeout, in which a restore is refused even after a good dry run.
+  await eventually("the new hosts have ended the outage", async () => !(await isOutage()));
   const plan = await eventually("the shards are known to be lost", async () => {
     const looked = await restore({ dryRun: true });
     return looked.shards.length === 2 ? looked : undefined;
