@@ -200,6 +200,14 @@ class Comparison {
     } else if (calls !== undefined && others !== undefined) this.#signatures([calls], [others], at);
     else if (ts.isTypeLiteralNode(from) && ts.isTypeLiteralNode(to)) this.#objects(from, to, at);
     else if (!accepts(wide, narrow)) this.#differs(old, now, at);
+    else if (from.getText() === to.getText()) this.#namesIn(from, at.way);
+  }
+
+  /** Intersections, mapped and conditional types are compared as text, which does not show what the names in it mean. */
+  #namesIn(node: ts.Node, way: Way): void {
+    const name = ts.isTypeReferenceNode(node) ? node.typeName.getText() : undefined;
+    if (name !== undefined) this.#named(name, name, way);
+    node.forEachChild((child) => this.#namesIn(child, ts.isParameter(child) ? opposite(way) : way));
   }
 
   #differs(old: ts.TypeNode, now: ts.TypeNode, { where }: Place): void {
@@ -243,7 +251,7 @@ class Comparison {
   }
 
   #signature(old: Signature, now: Signature, at: Place): void {
-    const inwards: Way = at.way === "got" ? "given" : "got";
+    const inwards = opposite(at.way);
     if (at.way === "got" && old.parameters.some((parameter) => !isOptional(parameter) && this.#isInner(parameter)))
       return;
     old.parameters.forEach((parameter, i) => {
@@ -275,6 +283,10 @@ interface Place {
   readonly way: Way;
   /** Name of the declared type that contains `where`. */
   readonly type: string;
+}
+
+function opposite(way: Way): Way {
+  return way === "got" ? "given" : "got";
 }
 
 function bare(type: ts.TypeNode): ts.TypeNode {

@@ -22,7 +22,7 @@ import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import { errorFromWire, errorToWire } from "../../shared/wire/grpc-status.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { oldBuild, PREVIOUS } from "./old-build.js";
+import { oldBuild, PEERS } from "./old-build.js";
 
 const [V02, V03] = ["d0943532", "ef507d80"];
 const PATIENT = { timeoutMs: HANG_MS };
@@ -110,7 +110,7 @@ async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<u
   return await check("hall").catch((error: unknown) => error);
 }
 
-for (const release of [PREVIOUS, undefined]) {
+for (const release of [...PEERS.map((peer) => peer.release), undefined]) {
   test(`the errors of a host of ${release ?? "this version"} arrive with their fields`, async (t) => {
     const shards = clientOf(t, await startHost(t, release));
     for (const one of cases()) {

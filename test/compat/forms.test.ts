@@ -115,12 +115,15 @@ const OF_04 = {
   ].sort(),
 };
 
+const OF_05 = { ...OF_04, host: [...OF_04.host, "entry of objects 1, replace"].sort() };
+
 /** Expected forms by release and kind of directory, with their names in docs/internals/formats.md. */
 const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   "7bd38e7": OF_01,
   d0943532: OF_02,
   ef507d80: OF_03,
   fceb3eff: OF_04,
+  "5b8cd093": OF_05,
 };
 
 for (const release of releases()) {

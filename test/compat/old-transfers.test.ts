@@ -6,7 +6,7 @@ import * as objects from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { oldBuild, PREVIOUS } from "./old-build.js";
+import { oldBuild, PEERS } from "./old-build.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const ROWS = 4_100;
@@ -61,9 +61,12 @@ function manyRecords(): objects.ObjectRecord[] {
   return [...rooms, { type: "room", key: "large", state: {}, collections: { messages: { rows } } }];
 }
 
-for (const hosts of ["the release before", "today"]) {
-  test(`on hosts of ${hosts}, clients of both read the same records, keys and rows in the same order`, async (t) => {
-    const old = await oldBuild(PREVIOUS);
+for (const [release, hosts] of PEERS.flatMap(({ release }) => [
+  [release, release],
+  [release, "today"],
+])) {
+  test(`on hosts of ${hosts}, clients of ${release} and today read the same records, keys and rows in the same order`, async (t) => {
+    const old = await oldBuild(release);
     const [{ open }, library] = hosts === "today" ? [server, objects] : [await old.server(), await old.objects()];
     const host = await open({ objects: [defineRoom(library)], data: await tempDir(), shards: 5, ...PATIENT });
     t.after(() => host.close());

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { ObjectClient } from "../../nodehost/objects.js";
+import { shardSupports } from "../../shared/types/features.js";
 import { all } from "../kit/data-model.js";
 import { eventually } from "../kit/wait.js";
 import { DIARY, type Diary, type DiaryVersion } from "./diary-app.js";
@@ -62,7 +63,9 @@ export class DiaryRecorder {
     const { build, objects, top, clients } = this.#place;
     mkdirSync(join(top, DIARY));
     const recorded: RecordedDiary[] = [];
+    const { featureLevel } = await build.order<{ featureLevel: number }>("status");
     for (const [keyspace, drumline] of this.#clients) {
+      const replaced = shardSupports(featureLevel, "replacedEffects") ? await replaceDiary(drumline) : undefined;
       const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
       for (const shardId of shardIds) await clients[0]?.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);
       const exported = join(DIARY, `${keyspace}.jsonl`);
@@ -72,7 +75,7 @@ export class DiaryRecorder {
       for (const key of await all(drumline.keys(DIARY))) {
         effectIds[key] = (await drumline.inspect(DIARY, key)).effects?.map(({ id }) => id) ?? [];
       }
-      recorded.push({ keyspace, shardIds, exported, records, effectIds });
+      recorded.push({ keyspace, shardIds, exported, records, effectIds, replaced });
       drumline.close();
     }
     return recorded;
@@ -85,13 +88,29 @@ export class DiaryRecorder {
         await diary.spend(dayOf(version), version);
         // These keep the work of version 1.
         if (version === 2 && key.startsWith("both")) continue;
-        await diary.plan(dayOf(version), HOUR_MS);
-        await eventually("only one effect is open", async () => {
-          const { effectCount, givenUpCount } = await drumline.inspect(DIARY, key);
-          assert.deepEqual([effectCount, givenUpCount, await diary.events()], [1, 1, ["canceled"]]);
-          return true;
-        });
+        await plan(drumline, key, version);
       }
     }
   }
+}
+
+async function plan(drumline: ObjectClient, key: string, version: DiaryVersion): Promise<void> {
+  const diary = drumline.object<Diary>(DIARY, key);
+  await diary.plan(dayOf(version), HOUR_MS);
+  await eventually("only one effect is open", async () => {
+    const { effectCount, givenUpCount } = await drumline.inspect(DIARY, key);
+    assert.deepEqual([effectCount, givenUpCount, await diary.events()], [1, 1, ["canceled"]]);
+    return true;
+  });
+}
+
+/** An import replaces a diary whose effect is open, which gives the effect up. */
+async function replaceDiary(drumline: ObjectClient): Promise<RecordedDiary["replaced"]> {
+  const key = "replaced";
+  await plan(drumline, key, 2);
+  const state = { last: dayOf(2), total: 0, events: [] };
+  await drumline.import([{ type: DIARY, key, version: 2, state }], { replace: true });
+  const { givenUpCount = 0 } = await drumline.inspect(DIARY, key);
+  assert.equal(givenUpCount, 2);
+  return { key, givenUpCount };
 }

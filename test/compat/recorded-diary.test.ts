@@ -31,13 +31,14 @@ function sorted(records: readonly ObjectRecord[]): ObjectRecord[] {
   return records.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b)));
 }
 
-async function checkData(drumline: ObjectClient, { records }: RecordedDiary): Promise<void> {
+async function checkData(drumline: ObjectClient, { records, replaced }: RecordedDiary): Promise<void> {
   const recorded = decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
   assert.deepEqual(sorted(await all(drumline.export())), sorted(recorded));
   const valuesOf = async (index: "last" | "total") =>
     new Map((await all(drumline.find<Diary>(DIARY, index))).map(({ key, value }) => [key, value]));
   const [last, total] = [await valuesOf("last"), await valuesOf("total")];
-  assert.deepEqual([last.size, total.size], [KEYS.length, KEYS.length]);
+  const count = KEYS.length + (replaced === undefined ? 0 : 1);
+  assert.deepEqual([last.size, total.size], [count, count]);
   for (const key of KEYS) {
     const expenses = versionsOf(key).map((version) => ({ on: dayOf(version), amount: 100 * version }));
     assert.deepEqual(await drumline.object<Diary>(DIARY, key).expenses(), expenses);
@@ -50,7 +51,7 @@ async function checkData(drumline: ObjectClient, { records }: RecordedDiary): Pr
 }
 
 /** Each piece of work runs once, with the version that stored it, and each effect with its id. */
-async function checkWorkEnds(drumline: ObjectClient, { effectIds }: RecordedDiary): Promise<void> {
+async function checkWorkEnds(drumline: ObjectClient, { effectIds, replaced }: RecordedDiary): Promise<void> {
   await eventually("nothing is open", async () => {
     const shards = await drumline.status();
     return shards.every(({ alarms, messages, timers = 0, effects = 0 }) => alarms + messages + timers + effects === 0);
@@ -62,6 +63,9 @@ async function checkWorkEnds(drumline: ObjectClient, { effectIds }: RecordedDiar
     assert.deepEqual((await drumline.object<Diary>(DIARY, key).events()).sort(), expected);
     assert.equal((await drumline.inspect(DIARY, key)).givenUpCount, 1);
   }
+  if (replaced === undefined) return;
+  assert.equal((await drumline.inspect(DIARY, replaced.key)).givenUpCount, replaced.givenUpCount);
+  assert.deepEqual(await drumline.object<Diary>(DIARY, replaced.key).events(), []);
 }
 
 for (const release of releases()) {

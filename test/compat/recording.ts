@@ -125,6 +125,8 @@ export interface RecordedOffices {
 export interface RecordedDiary extends Omit<RecordedOffice, "hits"> {
   /** The id of the effect that is open, by the key of its object. */
   readonly effectIds: Readonly<Record<string, readonly string[]>>;
+  /** From 0.5 on: a diary that an import has replaced, and the number of effects that it lists as given up. */
+  readonly replaced?: { readonly key: string; readonly givenUpCount: number } | undefined;
 }
 
 type Rows = readonly Readonly<Record<string, unknown>>[];

@@ -10,6 +10,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { ROOT } from "../tidy/scan.js";
 import { compareSurfaces, type Surface } from "./compare.js";
+import { PREVIOUS } from "./old-build.js";
 import { releases } from "./pack.js";
 
 const FOLDER = join(ROOT, "test/compat");
@@ -76,11 +77,20 @@ const MIGRATE_STEPS = [
   /^defineObject\(definition\): Omit<Hooks<.*\{ migrate\?\(state: any, from: number, .* is removed$/,
 ];
 
-/** All other differences above came with 0.3 or before. Against later records they would hide a new break. */
 const BEFORE_03 = ["7bd38e7", "d0943532"];
+const BEFORE_04 = [...BEFORE_03, "ef507d80"];
+const BEFORE_05 = [...BEFORE_04, "fceb3eff"];
 
-function isAccepted(line: string): boolean {
-  return Object.hasOwn(ACCEPTED, line) || ASKS_FOR_LESS.test(line) || MORE_PARTS.test(line);
+/** A difference is accepted only against the records from before it. Against later ones it would hide a new break. */
+function isAccepted(line: string, release: string): boolean {
+  const matches = (...patterns: RegExp[]): boolean => patterns.some((pattern) => pattern.test(line));
+  if (BEFORE_05.includes(release) && matches(...MORE_OPTIONAL, ...MIGRATE_STEPS)) return true;
+  if (BEFORE_04.includes(release) && matches(...WIDER_BY_PARAMETER)) return true;
+  return BEFORE_03.includes(release) && (Object.hasOwn(ACCEPTED, line) || matches(ASKS_FOR_LESS, MORE_PARTS));
+}
+
+function breaksSince(release: string, now: Surface): string[] {
+  return compareSurfaces(recorded(release), now).filter((line) => !isAccepted(line, release));
 }
 
 function recorded(release: string): Surface {
@@ -92,14 +102,19 @@ test("everything that a released version offered still exists", async () => {
   const { stdout } = await promisify(execFile)(process.execPath, ["test/compat/record.mjs", "."], options);
   const now: Surface = JSON.parse(stdout);
   assert.ok(RELEASES.length > 0);
-  for (const release of RELEASES) {
-    const differences = compareSurfaces(recorded(release), now);
-    const breaks = differences
-      .filter(
-        (line) => ![...WIDER_BY_PARAMETER, ...MORE_OPTIONAL, ...MIGRATE_STEPS].some((pattern) => pattern.test(line)),
-      )
-      .filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
-    assert.deepEqual(breaks, [], `since ${release}`);
+  for (const release of RELEASES) assert.deepEqual(breaksSince(release, now), [], `since ${release}`);
+});
+
+test("a change to the parameter of defineObject is a break, also in a type that the parameter names", () => {
+  const old = recorded(PREVIOUS);
+  for (const [from, to] of [
+    [/^(function defineObject.*readonly collections)\?/, "$1"],
+    [/^(function defineObject.*readonly) internal\?/, "$1 hidden?"],
+    [/^type Synchronous = .*/, "type Synchronous = never"],
+    [/^type Migration = .*/, "type Migration = never"],
+  ] as const) {
+    const api = old.api.map((line) => line.replace(from, to));
+    assert.notDeepEqual(breaksSince(PREVIOUS, { ...old, api }), [], `${from}`);
   }
 });
 

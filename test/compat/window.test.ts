@@ -1,5 +1,5 @@
 /**
- * Servers that are older than the release before meet the present build. They are refused with the ways out, and come to
+ * Servers from before the upgrade window meet the present build. They are refused with the ways out, and come to
  * no harm: their deployment goes on, the way back stays open, and stopping all processes is an upgrade.
  */
 import assert from "node:assert/strict";
@@ -19,7 +19,7 @@ import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { createSteadyEnv } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { oldBuild, PREVIOUS } from "./old-build.js";
+import { oldBuild, PEERS } from "./old-build.js";
 import { releases } from "./pack.js";
 
 const TIMING = deriveTiming(4_000);
@@ -99,7 +99,7 @@ class Machines {
   }
 }
 
-for (const release of releases().filter((one) => one !== PREVIOUS)) {
+for (const release of releases().filter((one) => !PEERS.some((peer) => peer.release === one))) {
   test(`servers of ${release} are refused with the ways out, and come to no harm`, async (t) => {
     const build = await oldBuild(release);
     const old = { library: await build.library(), masters: await build.masters(), admin: await build.admin() };

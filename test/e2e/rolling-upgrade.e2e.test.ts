@@ -1,20 +1,21 @@
 /**
- * A rolling upgrade from the release before, in the documented order and under load: every host, then every
+ * A rolling upgrade from each release of the window, in the documented order and under load: every host, then every
  * master, one at a time and each on its own directory. Before the last master is upgraded, one host and one master
  * return to the old build. Clients and commands of both builds must work with processes of both, and in the end those of
  * every release with the new processes.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { HostViews, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { FEATURE_LEVEL, PEER_LEVEL_MIN } from "../../shared/types/features.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.js";
-import { oldBuild, PREVIOUS } from "../compat/old-build.js";
+import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
 import { Writers } from "../compat/writers.js";
+import { volume } from "../kit/volume.js";
 import { checkLinearizable } from "../linear/checker.js";
 import { kvModel } from "../linear/models.js";
 import { awaitStrength, limitOf, MAIN } from "./kit.js";
@@ -25,9 +26,14 @@ interface Host {
   readonly version: string;
 }
 
-test(`hosts and masters of ${PREVIOUS} are upgraded one by one, and back, while clients write`, async (t) => {
+for (const peer of volume(PEERS.slice(-1), [...PEERS])) {
+  test(`hosts and masters of ${peer.release} are upgraded one by one, and back, while clients write`, (t) =>
+    upgrade(t, peer));
+}
+
+async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<void> {
   const limit = limitOf(t);
-  const old = await oldBuild(PREVIOUS);
+  const old = await oldBuild(from.release);
   const deployment = await MixedDeployment.start(t, old.main, limit);
   const today = MAIN;
   const { hostAddresses } = deployment;
@@ -84,12 +90,12 @@ test(`hosts and masters of ${PREVIOUS} are upgraded one by one, and back, while 
   const { hosts }: { hosts: Host[] } = JSON.parse(await deployment.run(today, "host list --json"));
   const versions = new Map(hosts.map(({ apiAddress, version }) => [apiAddress, version]));
   const builds = hostAddresses.map((address) => versions.get(address));
-  assert.deepEqual(builds, [VERSION, VERSION, "0.4.0"], "host list tells which hosts are done");
+  assert.deepEqual(builds, [VERSION, VERSION, from.version], "host list tells which hosts are done");
   for (const name of ["h3", "m1", "m2"] as const) await replace(name, today);
   for (const name of ["h1", "m1"] as const) await replace(name, old.main);
   for (const name of ["h1", "m1"] as const) await replace(name, today);
   const level = async (): Promise<number> => JSON.parse(await deployment.run(today, "status --json")).featureLevel;
-  assert.equal(await level(), PEER_LEVEL_MIN, "a master of the old build is left");
+  assert.equal(await level(), from.featureLevel, "a master of the old build is left");
   await replace("m3", today);
   await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL);
 
@@ -110,8 +116,10 @@ test(`hosts and masters of ${PREVIOUS} are upgraded one by one, and back, while 
   assert.ok(equal, problems.join("; "));
   const unknown = writers.history.filter(({ output }) => output === undefined).length;
   t.diagnostic(`${writers.history.length} operations, ${unknown} unknown`);
-  await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
-});
+  // The way back closes only if the level has risen.
+  if (from.featureLevel < FEATURE_LEVEL) await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
+  else await deployment.replace("m1", old.main);
+}
 
 /** Runs the everyday commands of a build: creates a shard, writes to it and reads. Resolves to the shard's id. */
 async function useCommand(deployment: MixedDeployment, program: string, app: string): Promise<number> {

@@ -1,20 +1,20 @@
 /**
- * A rolling upgrade of a deployment with objects from the release before. Clients of every release with objects and of
+ * A rolling upgrade of objects from each release of the upgrade window. Clients of every release with objects and of
  * the present build pay from wallets to tills all the time, so that every payment is a command and a message between
  * shards. Those from 0.3 on also use rows, timers, effects and replies on disk. The feature level must wait for the last
  * process, which here is a host.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Limit } from "../../deploy/cli/local/wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
-import { FEATURE_LEVEL, PEER_LEVEL_MIN } from "../../shared/types/features.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
 import { MixedDeployment, type Name } from "../compat/deployment.js";
 import { DeskWorker } from "../compat/desk-worker.js";
 import { canRunOffice, OFFICE } from "../compat/office-app.js";
-import { oldBuild, PREVIOUS } from "../compat/old-build.js";
+import { oldBuild, PEERS } from "../compat/old-build.js";
 import { readRecording, releases } from "../compat/pack.js";
 import { limitOf, MAIN } from "./kit.js";
 
@@ -80,9 +80,15 @@ async function shareValues(clients: readonly objectsOfToday.ObjectClient[], key:
   }
 }
 
-test(`objects of ${PREVIOUS} are upgraded one process at a time, and back, while clients pay`, async (t) => {
+for (const peer of PEERS) {
+  test(`objects of ${peer.release} are upgraded one process at a time, and back, while clients pay`, (t) =>
+    upgrade(t, peer));
+}
+
+async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<void> {
+  const raisesLevel = from.featureLevel < FEATURE_LEVEL;
   const limit = limitOf(t);
-  const old = await oldBuild(PREVIOUS);
+  const old = await oldBuild(from.release);
   const deployment = await MixedDeployment.start(t, old.main, limit, { withBank: true, withOffice: true });
   const json = async (program: string, words: string) => JSON.parse(await deployment.run(program, `${words} --json`));
   await limit.until("a keyspace", () => json(old.main, `keyspace create main --app ${BANK} --shards 4`));
@@ -117,17 +123,18 @@ test(`objects of ${PREVIOUS} are upgraded one process at a time, and back, while
   await shareValues(clients, "mixed");
   await replace("h1", MAIN);
   const { featureLevel, featureLevelNotes } = await json(MAIN, "status");
-  assert.equal(before, PEER_LEVEL_MIN);
+  assert.equal(before, from.featureLevel);
   assert.equal(featureLevel, before, "a host of the release is left");
   assert.deepEqual(
     featureLevelNotes.map((note: string) => note.split(": ")[0]),
-    [deployment.raftAddress("h3")],
+    raisesLevel ? [deployment.raftAddress("h3")] : [],
   );
   await replace("h3", MAIN);
   await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL);
   await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL);
   await shareValues(clients, "after");
-  await deployment.awaitRefusal("h1", old.main, "DL_ERR_VERSION");
+  if (raisesLevel) await deployment.awaitRefusal("h1", old.main, "DL_ERR_VERSION");
+  else await replace("h1", old.main);
   for (const payer of payers) await payer.awaitPayments(limit);
 
   for (const payer of payers) await payer.stop();
@@ -145,4 +152,4 @@ test(`objects of ${PREVIOUS} are upgraded one process at a time, and back, while
   );
   assert.equal(ofRelease, ofToday);
   t.diagnostic(`${payers.reduce((all, payer) => all + payer.payments, 0)} payments`);
-});
+}

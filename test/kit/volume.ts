@@ -1,7 +1,18 @@
 /**
- * Chooses the amount of work of a test. `npm test` and `test:more` use the quick volume, `test:sim` and `test:long` the
- * long one. CI uses the long volume for files below test/; `npm run test:long -- WORD` does so for any file.
+ * Chooses the amount of work of a test, and its seeds. The gate has the quick volume and always the same seeds. The full
+ * run gives every file that imports this one the long volume, and new seeds.
  */
+
+/** `.ci/run full` draws it, and prints it. The test runner has checked it. */
+export const FIRST_SEED = Number(process.env["DRUMLINE_TEST_SEED"] ?? 1);
+
+/** The gate runs this many seeds of each simulator, from 1 on. `npm run mutants -- --gate` hunts with the same ones. */
+export const GATE_SEEDS = { core: 100, hosts: 3, objects: 3, system: 5 } as const;
+
+/** For tests that must pass with any seed. A test that relies on what certain seeds do names them itself. */
+export function seedsOf(quick: number, long: number): number[] {
+  return Array.from({ length: volume(quick, long) }, (_, i) => FIRST_SEED + i);
+}
 
 export function volume<T>(quick: T, long: T): T {
   return process.env["DRUMLINE_TEST_LONG"] === "1" ? long : quick;

@@ -22,6 +22,7 @@ const PURE = [
   "shared/assert.ts",
   "shared/lazy-list.ts",
   "shared/lazy-map.ts",
+  "shared/version.ts",
   "shared/config/timing.ts",
 ];
 /** Files with types of the environment and of ports, without code. */
