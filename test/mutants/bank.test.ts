@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { MUTANTS } from "./bank.js";
-import { mutate } from "./build.js";
+import { findTrees, mutate } from "./build.js";
 import { type Catch, Layers } from "./layers.js";
 import type { Mutant } from "./mutant.js";
 import { type Hunt, summaryOf } from "./table.js";
@@ -54,10 +54,21 @@ test("every mutant is within reach of a layer that can catch it, and names tests
   assert.deepEqual(of("master/plan/plan.ts"), []);
 });
 
+test("a machine that is too slow for the time limit catches no bug", async () => {
+  const trees = findTrees();
+  const layers = new Layers(trees, { seeds: 1, steps: 5_000, stallMs: 1 });
+  for (const mutant of [
+    { ...stub, file: "nodehost/raft/raft.ts" },
+    { ...stub, system: true },
+  ]) {
+    await assert.rejects(layers.hunt(mutant, trees.compiled), /^Error: seed 1 of \w+ stalls, but is slow/);
+  }
+});
+
 test("the summary fails if simulation catches too few mutants", () => {
   const hunts = Array.from({ length: 20 }, (_, i): Hunt => {
     const caught: Catch =
-      i === 0 ? { layer: "tests", by: "x.test.ts: a", seeds: 0 } : { layer: "simulation", by: "R1", seeds: 3 };
+      i === 0 ? { layer: "tests", by: "x.test.ts: a", seed: 0 } : { layer: "simulation", by: "R1", seed: 3 };
     return { mutant: stub, caught, reachable: true, seconds: 1 };
   });
   assert.deepEqual(summaryOf(hunts).enough, true);

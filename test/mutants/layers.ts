@@ -4,38 +4,33 @@
  * system, and for those marked `objects` that simulator takes the place of the other two.
  */
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
-import { type Ended, runProgram } from "../kit/child.js";
-import type { SeedLine } from "../kit/seeds/cluster-command.js";
+import { type ChildOptions, runProgram } from "../kit/child.js";
 import { HANG_MS } from "../kit/wait.js";
-import type { RunResult } from "../sim/simulate.js";
 import { compiledName, copyTree, type Trees } from "./build.js";
-import type { Mutant } from "./mutant.js";
+import type { Mutant, Simulator } from "./mutant.js";
 import { reachOf } from "./reach.js";
+import { firstFailure, gateRun, huntingRun, namedRun, PROGRAMS, type SeedRun } from "./seed-runs.js";
 
-/** A mutant may loop for ever; without a result for this long it counts as caught. Long, because machines are busy. */
-const STALL_MS = 120_000;
-const HOST_SEEDS = 60;
-const HOST_VIRTUAL_MS = 4_000;
-const SIMULATION = "test/sim/worker.js";
-const HOSTS = "test/hosts/main.js";
-const OBJECTS = "test/hosts/objects-main.js";
-const OBJECT_SEEDS = 30;
-const SYSTEM = "test/system-sim/main.js";
-const SYSTEM_SEEDS = 40;
+/** A mutant may loop for ever, so a run that prints nothing for this long is ended. */
+const STALL_MS = 240_000;
+/**
+ * A slow machine is silent too. So a stall catches a bug only if the same work without the bug, run right afterwards,
+ * is never silent for this share of the time.
+ */
+const CONTROL_SHARE = 1 / 4;
 /**
  * For these files 2,000 seeds of the core simulator test more than 60 seeds of hosts, so the layer `hosts` is skipped.
  */
 const CORE = /^nodehost\/raft\//;
 
-export type LayerName = "simulation" | "hosts" | "objects" | "system" | "tests";
+export type LayerName = Simulator | "tests";
 
 export interface Catch {
   readonly layer: LayerName;
   /** The violated invariant, the problem, or the test file with the first failed test. */
   readonly by: string;
-  /** Number of seeds run in the layer that caught the bug; 0 for tests. */
-  readonly seeds: number;
+  /** The seed that caught the bug; 0 for tests. */
+  readonly seed: number;
 }
 
 export interface Limits {
@@ -43,6 +38,10 @@ export interface Limits {
   readonly steps: number;
   /** Begins with the tests that a bug names, which take seconds where a simulation that misses it takes minutes. */
   readonly testsFirst?: boolean;
+  /** Uses only the seeds that the gate runs. */
+  readonly gate?: boolean;
+  /** Default: `STALL_MS`. */
+  readonly stallMs?: number;
   /** Aborting ends the running hunt; its result is then meaningless. */
   readonly signal?: AbortSignal;
 }
@@ -59,7 +58,7 @@ export class Layers {
     this.#trees = trees;
     this.#limits = limits;
     const { compiled } = trees;
-    this.#reach = { simulation: reachOf(compiled, SIMULATION), hosts: reachOf(compiled, HOSTS) };
+    this.#reach = { simulation: reachOf(compiled, PROGRAMS.simulation), hosts: reachOf(compiled, PROGRAMS.hosts) };
   }
 
   /** The layers that run the mutant's file. */
@@ -79,88 +78,54 @@ export class Layers {
 
   /** `folder` contains the changed tree. */
   async hunt(mutant: Mutant, folder: string): Promise<Catch | undefined> {
-    const hostFlags = ["--seeds", `${HOST_SEEDS}`, "--steps", `${HOST_VIRTUAL_MS}`, "--sessions", "2"];
-    const faultFlags = mutant.faults === undefined ? [] : ["--faults", mutant.faults];
-    const hunters = {
-      simulation: () => this.#simulate(folder),
-      hosts: () => this.#runHosts("hosts", [join(folder, HOSTS), ...hostFlags]),
-      objects: () => this.#runHosts("objects", [join(folder, OBJECTS), "--seeds", `${OBJECT_SEEDS}`, ...faultFlags]),
-      system: () => this.#runSystem(folder),
-      tests: () => this.#runTests(mutant.tests ?? [], folder),
-    };
+    const named = this.#limits.gate === true ? namedRun(mutant) : undefined;
+    let caught = named && (await this.#simulate(named, folder));
     for (const layer of this.of(mutant)) {
-      const caught = await hunters[layer]();
-      if (caught !== undefined) return caught;
+      if (layer === "tests") caught ??= await this.#runTests(mutant.tests ?? [], folder);
+      else caught ??= await this.#simulate(this.#runOf(layer, mutant), folder);
     }
-    return undefined;
+    return caught;
   }
 
-  async #simulate(folder: string): Promise<Catch | undefined> {
-    const url = pathToFileURL(join(folder, "test/sim/jobs.js")).href;
-    const jobs: typeof import("../sim/jobs.js") = await import(url);
-    const { seeds: count, steps, signal = new AbortController().signal } = this.#limits;
-    const stalled = new AbortController();
-    const either = AbortSignal.any([stalled.signal, signal]);
-    let seeds = 0;
-    const failures: RunResult[] = [];
-    const watch = setTimeout(() => stalled.abort(), STALL_MS);
-    const range = { firstSeed: 1, seeds: count, steps, workers: 1, stopAtFailure: true, signal: either };
-    await jobs.runSeeds(range, (result) => {
-      seeds += 1;
-      if (!result.ok) failures.push(result);
-      watch.refresh();
-    });
-    clearTimeout(watch);
-    if (stalled.signal.aborted) return { layer: "simulation", by: "hangs", seeds: seeds + 1 };
-    const [failed] = failures;
+  #runOf(simulator: Simulator, mutant: Mutant): SeedRun {
+    const { gate, seeds: count, steps } = this.#limits;
+    if (gate === true) return gateRun(simulator);
+    return { ...huntingRun(simulator, mutant), ...(simulator === "simulation" && { count, steps }) };
+  }
+
+  async #simulate(run: SeedRun, folder: string): Promise<Catch | undefined> {
+    const failed = await firstFailure(run, folder, this.#options());
     if (failed === undefined) return undefined;
-    checkPlanted(failed.why);
-    return { layer: "simulation", by: failed.invariant, seeds };
-  }
-
-  async #runHosts(layer: "hosts" | "objects", args: readonly string[]): Promise<Catch | undefined> {
-    const { code, lines, errors } = await this.#run([...args, "--stop", "--json"]);
-    if (code === 0) return undefined;
-    checkPlanted(errors);
-    const last = lines.at(-1) ?? "";
-    const seeds = lines.filter((line) => line.startsWith('{"seed":')).length;
-    if (code === "hangs") return { layer, by: "hangs", seeds: seeds + 1 };
-    if (!last.startsWith('{"seed":')) return { layer, by: "crash", seeds: seeds + 1 };
-    const { problems }: { problems: readonly string[] } = JSON.parse(last);
-    return { layer, by: (problems[0] ?? "").replace(/\n.*/s, "").slice(0, 80), seeds };
-  }
-
-  async #runSystem(folder: string): Promise<Catch | undefined> {
-    const { code, lines, errors } = await this.#run([
-      join(folder, SYSTEM),
-      "--seeds",
-      `${SYSTEM_SEEDS}`,
-      "--stop",
-      "--json",
-    ]);
-    if (code === 0) return undefined;
-    checkPlanted(errors);
-    const results = lines.filter((line) => line.startsWith('{"seed":'));
-    if (code === "hangs") return { layer: "system", by: "hangs", seeds: results.length + 1 };
-    const { problems = [] }: Partial<SeedLine> = JSON.parse(results.at(-1) ?? "{}");
-    const id = /^[A-Z]\d+/.exec(problems[0] ?? "")?.[0];
-    return { layer: "system", by: id ?? "crash", seeds: results.length };
+    const { seed, by, detail, isStalled } = failed;
+    checkPlanted(detail);
+    if (isStalled) {
+      const alone = { ...run, first: seed, count: 1 };
+      const control = await firstFailure(alone, this.#trees.compiled, this.#options(CONTROL_SHARE));
+      if (control !== undefined) throw undecided(`seed ${seed} of ${run.simulator}`);
+    }
+    return { layer: run.simulator, by, seed };
   }
 
   async #runTests(tests: readonly string[], folder: string): Promise<Catch | undefined> {
     for (const test of tests) {
       await this.#checkSound(test);
-      const { code, lines } = await this.#run(["--test-reporter=tap", join(folder, compiledName(test))]);
+      const argsIn = (tree: string): string[] => ["--test-reporter=tap", join(tree, compiledName(test))];
+      const { code, lines } = await runProgram(argsIn(folder), this.#options());
       if (code === 0) continue;
       checkPlanted(lines.join("\n"));
       const failed = lines.map((line) => /^\s*not ok \d+ - (.*)$/.exec(line)?.[1]).find((name) => name !== undefined);
-      return { layer: "tests", by: `${test}: ${failed ?? code}`, seeds: 0 };
+      if (code === "hangs" && failed === undefined) {
+        const control = await runProgram(argsIn(this.#trees.compiled), this.#options(CONTROL_SHARE));
+        if (control.code !== 0) throw undecided(test);
+      }
+      return { layer: "tests", by: `${test}: ${failed ?? code}`, seed: 0 };
     }
     return undefined;
   }
 
-  #run(args: readonly string[], stallMs = STALL_MS): Promise<Ended> {
-    return runProgram(args, { cwd: this.#trees.root, stallMs, signal: this.#limits.signal });
+  #options(share = 1): ChildOptions {
+    const { stallMs = STALL_MS, signal } = this.#limits;
+    return { cwd: this.#trees.root, stallMs: stallMs * share, signal };
   }
 
   /** Makes sure that a test passes without the mutation, because otherwise its failure would prove nothing. */
@@ -175,9 +140,14 @@ export class Layers {
 
   async #passesUnmutated(test: string): Promise<void> {
     this.#base ??= copyTree("unmutated", this.#trees);
-    const { code, lines } = await this.#run([join(await this.#base, compiledName(test))], HANG_MS);
+    const args = [join(await this.#base, compiledName(test))];
+    const { code, lines } = await runProgram(args, { ...this.#options(), stallMs: HANG_MS });
     if (code !== 0) throw new Error(`${test} fails without any mutation:\n${lines.slice(-30).join("\n")}`);
   }
+}
+
+function undecided(what: string): Error {
+  return new Error(`${what} stalls, but is slow or fails without the bug too; hunt it again on an idle machine`);
 }
 
 /** A mutation must produce code that runs; a reference or syntax error is a mistake in the bank. */

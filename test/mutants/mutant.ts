@@ -1,3 +1,6 @@
+/** `simulation` is the simulator of the core. */
+export type Simulator = "simulation" | "hosts" | "objects" | "system";
+
 /** A planted bug. Planted bugs test the tests: each one must be caught. */
 export interface Mutant {
   readonly id: string;
@@ -8,7 +11,7 @@ export interface Mutant {
   readonly replace: string;
   /** The rule that the bug breaks, with the invariants or pitfalls that should reveal it in parentheses. */
   readonly invariant: string;
-  /** The bug is caught within seconds. CI and the soak hunt these. */
+  /** The bug is caught within seconds. The full run and the soak hunt these. */
   readonly quick?: boolean;
   /**
    * Test files (source paths from the root) that must fail if no simulation catches the bug. Needed for bugs that no
@@ -21,6 +24,11 @@ export interface Mutant {
   readonly objects?: boolean;
   /** The faults that all its seeds then have, separated by commas. Default: each seed draws its own. */
   readonly faults?: string;
+  /**
+   * A seed that catches the bug, where the first seeds of the gate do not. The gate runs it too (named-seeds.test.ts).
+   * `npm run mutants -- --only ID` finds one.
+   */
+  readonly seed?: readonly [Simulator, number];
   /** Why no simulation can detect the bug although one runs the file. Only `tests` hunt it then. */
   readonly unseen?: string;
 }

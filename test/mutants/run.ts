@@ -2,7 +2,7 @@
  * Hunts planted bugs: builds each one into a copy of the tree and runs one layer of tests after the other until one
  * catches it.
  *   npm run mutants -- [--quick] [--only id,id] [--from 57] [--minutes 10] [--seeds 2000] [--steps 5000]
- *                      [--parallel 2] [--tests-first]
+ *                      [--parallel 2] [--tests-first] [--gate]
  * Prints each result at once and a summary with the missed bugs at the end, also when it is stopped early. Exit code 1
  * if a bug is missed, could not be hunted or was not reached, or if simulation alone catches less than 95 % of the bugs
  * that it can reach.
@@ -13,6 +13,7 @@ import { MUTANTS } from "./bank.js";
 import { buildMutant, findTrees, type Trees } from "./build.js";
 import { Layers } from "./layers.js";
 import type { Mutant } from "./mutant.js";
+import { CORE_STEPS, HUNTING_SEEDS } from "./seed-runs.js";
 import { type Hunt, headText, rowText, summaryOf } from "./table.js";
 
 interface Flags {
@@ -24,6 +25,7 @@ interface Flags {
   readonly steps: number;
   readonly parallel: number;
   readonly testsFirst: boolean;
+  readonly gate: boolean;
 }
 
 async function main(): Promise<number> {
@@ -33,20 +35,22 @@ async function main(): Promise<number> {
       .option("--only <ids>", "only these, with commas between them")
       .option("--from <n>", "begin with the n-th of them", positive, 1)
       .option("--minutes <n>", "begin no other after this time", positive)
-      .option("--seeds <n>", "seeds of the simulator for each", positive, 2_000)
-      .option("--steps <n>", "steps of a seed", positive, 5_000)
+      .option("--seeds <n>", "seeds of the simulator for each", positive, HUNTING_SEEDS.simulation)
+      .option("--steps <n>", "steps of a seed", positive, CORE_STEPS)
       .option("--tests-first", "begin with the tests that a bug names; does not judge the simulators", false)
+      .option("--gate", "only with the seeds of the gate: the first ones, and the one that a bug names", false)
       .option("--parallel <n>", "bugs hunted at a time", positive, WORKERS),
   );
   const chosen = choose(flags);
   const hunts = await huntAll(chosen, flags);
   const { text, missed, enough } = summaryOf(hunts);
   print(text);
-  if (missed.length > 0) print(`again: npm run mutants -- --only ${missed.join(",")}`);
+  const advice = flags.gate ? "find a seed for each, and enter it as `seed` in the bank" : "again";
+  if (missed.length > 0) print(`${advice}: npm run mutants -- --only ${missed.join(",")}`);
   const hunted = hunts.map(({ mutant }) => mutant);
   const next = chosen.findIndex((mutant) => !hunted.includes(mutant));
   if (next >= 0) print(`stopped after ${hunts.length} of ${chosen.length}, go on with --from ${flags.from + next}`);
-  return next < 0 && missed.length === 0 && (enough || chosen.length < MUTANTS.length) ? 0 : 1;
+  return next < 0 && missed.length === 0 && (enough || flags.gate || chosen.length < MUTANTS.length) ? 0 : 1;
 }
 
 function choose({ quick, only, from }: Flags): readonly Mutant[] {
@@ -63,12 +67,12 @@ function choose({ quick, only, from }: Flags): readonly Mutant[] {
  * process.
  */
 async function huntAll(chosen: readonly Mutant[], flags: Flags): Promise<readonly Hunt[]> {
-  const { seeds, steps, testsFirst, minutes = Number.POSITIVE_INFINITY } = flags;
+  const { seeds, steps, testsFirst, gate, minutes = Number.POSITIVE_INFINITY } = flags;
   const endMs = performance.now() + minutes * 60_000;
   const stop = new AbortController();
   for (const name of ["SIGINT", "SIGTERM"] as const) process.once(name, () => stop.abort());
   const trees = findTrees();
-  const layers = new Layers(trees, { seeds, steps, testsFirst, signal: stop.signal });
+  const layers = new Layers(trees, { seeds, steps, testsFirst, gate, signal: stop.signal });
   const width = Math.max(...chosen.map(({ id }) => id.length));
   const hunts: Hunt[] = [];
   const waiting = [...chosen];

@@ -43,12 +43,12 @@ export function summaryOf(hunts: readonly Hunt[]): Summary {
 
 /** The column names above the lines of `rowText`; `width` is the length of the longest id. */
 export function headText(width: number): string {
-  return `${"mutant".padEnd(width)}  ${"caught by".padEnd(BY)}  seeds  seconds  what`;
+  return `${"mutant".padEnd(width)}  ${"caught by".padEnd(BY)}   seed  seconds  what`;
 }
 
 export function rowText({ mutant, caught, problem, seconds }: Hunt, width: number): string {
   const by = (caught === undefined ? "MISSED" : `${caught.layer}: ${basename(caught.by)}`).slice(0, BY);
-  const seeds = String(caught?.seeds ?? 0).padStart(5);
+  const seed = String(caught?.seed ?? 0).padStart(5);
   const took = seconds.toFixed(1).padStart(7);
-  return `${mutant.id.padEnd(width)}  ${by.padEnd(BY)}  ${seeds}  ${took}  ${problem ?? mutant.invariant}`;
+  return `${mutant.id.padEnd(width)}  ${by.padEnd(BY)}  ${seed}  ${took}  ${problem ?? mutant.invariant}`;
 }
