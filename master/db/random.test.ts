@@ -5,9 +5,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { confirm, create, facts, membership, settings, withShard } from "../../test/kit/db/db-fixtures.js";
+import { fc } from "../../test/kit/fast-check.js";
 import {
   applyBytes,
   applyCommand,

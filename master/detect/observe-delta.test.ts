@@ -1,11 +1,11 @@
 /** Tests that deltas and full reports give the same image, whichever messages are lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { DeltaMaker } from "../../nodehost/agent/report-delta.js";
 import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
 import { bucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { ObservationImage } from "./index.js";
 
 const HOST = "h1";

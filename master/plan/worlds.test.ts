@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { isChosen, volume } from "../../test/kit/volume.js";
 import { TIMING, World } from "../../test/planner/planner-world.js";
 import { PlanContext } from "./context.js";

@@ -7,7 +7,7 @@ import { findIn } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { volume } from "../../test/kit/volume.js";
+import { seedsOf, volume } from "../../test/kit/volume.js";
 import { eventually } from "../../test/kit/wait.js";
 import { type Collection, collection, defineObject, type ObjectStorage } from "../objects.js";
 import { TestObjects } from "../testkit/test-objects.js";
@@ -25,7 +25,7 @@ function subjectOf(objects: TestObjects): Subject {
 }
 
 test("commands that share an outcome agree with the model, also after an export and an import", async () => {
-  for (let seed = 1; seed <= volume(3, 100); seed++) {
+  for (const seed of seedsOf(3, 100)) {
     const model = new DataModel(seed);
     let objects = new TestObjects([Box]);
     for (let round = 1; round <= 90; round++) {
@@ -93,7 +93,7 @@ function hasReleased(machines: readonly ShardMachine[], model: DataModel): boole
 }
 
 test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {
-  for (let seed = 1; seed <= volume(4, 100); seed++) {
+  for (const seed of seedsOf(4, 100)) {
     const model = new DataModel(seed);
     const releases = [model.release];
     // It begins at feature level 3.

@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import {
   type BlockBody,
   EntryBlock,
@@ -14,6 +13,7 @@ import {
 } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/raft/message.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { checkInvariants, inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 

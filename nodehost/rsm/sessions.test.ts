@@ -1,10 +1,10 @@
 /** The session table: its rules, a comparison with a simple model, and its encoding. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as fc from "fast-check";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { EntrySession } from "../../shared/raft/block.js";
 import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { type SessionLimits, SessionTable } from "./sessions.js";
 import type { Result } from "./state-machine.js";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { createRealEnv } from "../../shared/env/real-env.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { SnapshotReader } from "./snapshot-reader.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import { HostMessageType, MessageType, type WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
 import { numbered, sampleBlock, sampleHeader, sampleMessages, samplePulses } from "../testkit/transport/suite-kit.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";

@@ -1,7 +1,7 @@
 /** Packing and unpacking entries and results returns equal values, and result data with buffers of their own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { packEntries, packResults, unpackEntries, unpackResults } from "./records.js";
 
 const bytes = fc.uint8Array({ maxLength: 40 });

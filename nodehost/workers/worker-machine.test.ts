@@ -1,9 +1,9 @@
 /** A machine in a worker thread behaves as in the host's thread: results, failures, snapshots and hashes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { block, drain, hasCode, key, NEVER, type Rig, rig, SHARD, settle } from "../../test/kit/rsm/rsm-kit.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";

@@ -5,8 +5,8 @@
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { CommandParser, type CommandSink, ProtocolViolation } from "./broker-parser.js";
 
 const LIMITS = { controlLineBytesMax: 64, payloadBytesMax: 200 };

@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import * as zlib from "node:zlib";
-import fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { isOpError } from "../errors.js";
 import { FRAMING_LIMITS, type FramingLimits, MessageIds, Reassembler, splitPayload } from "./framing.js";

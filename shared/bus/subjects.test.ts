@@ -1,7 +1,7 @@
 /** Subjects contain only valid ids, and patterns match in the same way as in the broker. */
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { isOpError } from "../errors.js";
 import { InterestTrie } from "./broker-interest.js";
 import {

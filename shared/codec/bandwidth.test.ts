@@ -1,7 +1,7 @@
 /** Tests the spellings of a bandwidth. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { BANDWIDTH_MIN, parseBandwidth } from "./bandwidth.js";
 
 test("decimal and binary units of bytes are read; bits, and rates out of range, are refused", () => {

@@ -1,7 +1,7 @@
 /** The strict JSON reader, compared with `JSON.parse` on seeded random input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "./bytes.js";
 import { escapeJson, parseJson } from "./json-text.js";
 

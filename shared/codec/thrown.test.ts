@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { describeThrown, LINKS_MAX, logFieldsOf } from "./thrown.js";
 
 const errorWith = (message: string, more: object): Error => Object.assign(new Error(message), more);

@@ -1,7 +1,7 @@
 /** Configuration: precedence of the sources, errors for invalid values, and `config print`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../test/kit/fast-check.js";
 import { durationText, parseDuration } from "../codec/duration.js";
 import { OpError } from "../errors.js";
 import { newDeploymentId } from "../types/ids.js";

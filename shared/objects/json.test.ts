@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { valueFromJson, valueToJson } from "./json.js";
 import { DEPTH_MAX } from "./value.js";
 import { decodeWatchQuery } from "./watch-codec.js";

@@ -1,8 +1,8 @@
 /** The reader of values on damaged input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { decodeValue, encodeValue, ValueReader } from "./value.js";
 

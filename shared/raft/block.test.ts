@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as fc from "fast-check";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { crc32 } from "../codec/crc32.js";
 import {

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { drumline } from "#gen/drumline.js";
 import { withRun } from "../../test/kit/byte-runs.js";
+import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
 import type { Membership } from "../types/membership.js";

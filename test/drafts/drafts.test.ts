@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { volume } from "../kit/volume.js";
+import { FIRST_SEED, volume } from "../kit/volume.js";
 import { Differential } from "./differential.js";
 
 test("a command leaves the state that it leaves in a plain value, or fails and names the place", (t) => {
-  const first = Number(process.env["DRUMLINE_FIRST_PROGRAM"] ?? 0);
+  const first = Number(process.env["DRUMLINE_FIRST_PROGRAM"] ?? FIRST_SEED - 1);
   const count = Number(process.env["DRUMLINE_PROGRAMS"] ?? volume(3_000, 30_000));
   const differential = new Differential();
   for (let seed = first; seed < first + count; seed++) differential.check(seed);

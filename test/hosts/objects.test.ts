@@ -1,7 +1,7 @@
-/** The first seeds of the simulator of objects. `npm run sim -- objects` runs others. */
+/** The first seeds of the simulator of objects, which meet every situation. new-objects.long.test.ts runs others. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { volume } from "../kit/volume.js";
+import { GATE_SEEDS, volume } from "../kit/volume.js";
 import { SITUATIONS } from "./errand-history.js";
 import { PAIRS } from "./object-faults.js";
 import { objectRun } from "./object-run.js";
@@ -11,7 +11,7 @@ const ENOUGH_SEEDS = 31;
 const RARE_MIX = ["release", "rollback", "downtime"] as const;
 
 test("objects keep their promises in every mix of features and faults", async (t) => {
-  const seeds = volume(3, ENOUGH_SEEDS);
+  const seeds = volume(GATE_SEEDS.objects, ENOUGH_SEEDS);
   const missed = new Set<string>([...SITUATIONS, ...PAIRS]);
   for (let seed = 1; seed <= seeds; seed++) {
     await t.test(`seed ${seed}`, async () => {

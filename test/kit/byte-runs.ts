@@ -2,7 +2,7 @@
  * Long runs of one byte, for the fuzzers of parsers. Random bytes never contain one, and it takes one to overflow an
  * integer of variable length or to nest a value deeply.
  */
-import fc from "fast-check";
+import { fc } from "./fast-check.js";
 
 /** 0x80 continues an integer without adding to it. After 146 of these, its scale is Infinity. */
 const byte = fc.oneof(fc.constant(0x80), fc.constantFrom(0x00, 0x01, 0x7f, 0x81, 0xff), fc.nat(255));

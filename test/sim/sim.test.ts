@@ -8,12 +8,12 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Raft } from "../../nodehost/raft/raft.js";
-import { volume } from "../kit/volume.js";
+import { FIRST_SEED, GATE_SEEDS, volume } from "../kit/volume.js";
 import { runSeeds } from "./jobs.js";
 import { explain } from "./report.js";
 import { addCoverage, coverageOf, type RunRequest, type RunResult, runSeed } from "./simulate.js";
 
-const SEEDS = volume(100, 1000);
+const SEEDS = volume(GATE_SEEDS.core, 1000);
 const STEPS = 5000;
 const WORKERS = 2;
 const PROCESS_SEEDS = [3, 11, 42];
@@ -44,7 +44,7 @@ test(`${SEEDS} seeds of ${STEPS} steps hold every invariant and recover`, async 
   let totals = coverageOf(undefined);
   let done = 0;
   const failed: RunResult[] = [];
-  await runSeeds({ firstSeed: 1, seeds: SEEDS, steps: STEPS, workers: WORKERS }, (result) => {
+  await runSeeds({ firstSeed: FIRST_SEED, seeds: SEEDS, steps: STEPS, workers: WORKERS }, (result) => {
     done += 1;
     if (!result.ok) failed.push(result);
     totals = addCoverage(totals, result.coverage);

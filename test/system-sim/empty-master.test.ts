@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Master } from "../../master/loop/index.js";
-import { volume } from "../kit/volume.js";
+import { seedsOf } from "../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
@@ -140,7 +140,7 @@ test("a spare takes the place if the new master never starts", async () => {
 });
 
 test("it is replaced among other faults", async () => {
-  for (let seed = 1; seed <= volume(2, 12); seed++) {
+  for (const seed of seedsOf(2, 12)) {
     const run = await Scenario.begun({ faults: drawOptions(seed).faults }, seed);
     const number = run.loseLeader();
     await run.trouble();

@@ -5,12 +5,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { volume } from "../kit/volume.js";
+import { GATE_SEEDS, volume } from "../kit/volume.js";
 import { systemRun } from "./seeded-run.js";
 import { EVENTS, smoke } from "./smoke.js";
 
 test("M1–M9, V1–V7: seeds from 1 on of the whole system", async () => {
-  await smoke(1, volume(5, 15));
+  await smoke(1, volume(GATE_SEEDS.system, 15));
 });
 
 test("the same seed gives the same history", async () => {

@@ -1,7 +1,10 @@
 /** Seeds of the whole system; see smoke-1.test.ts. */
 import { test } from "node:test";
+import { FIRST_SEED } from "../kit/volume.js";
 import { smoke } from "./smoke.js";
 
-test("M1–M9, V1–V7: seeds from 26 on of the whole system", async () => {
-  await smoke(26, 15);
+const FIRST = FIRST_SEED + 25;
+
+test(`M1–M9, V1–V7: seeds from ${FIRST} on of the whole system`, async () => {
+  await smoke(FIRST, 15);
 });

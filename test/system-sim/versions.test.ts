@@ -20,7 +20,7 @@ import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { FEATURE_LEVEL, PEER_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
-import { volume } from "../kit/volume.js";
+import { seedsOf } from "../kit/volume.js";
 
 const DEPLOYMENT = 7;
 const TIMING = deriveTiming(5_000);
@@ -285,7 +285,7 @@ test("an old host that is connected when the level rises gets no further entry, 
 });
 
 test("whatever the order of upgrades, returns and crashes: no host is at the new level while an old member runs", async () => {
-  for (let seed = 1; seed <= volume(2, 30); seed++) {
+  for (const seed of seedsOf(2, 30)) {
     const deployment = await Deployment.begin(["0.4", "0.4", "0.4"], seed);
     const { world } = deployment.cluster;
     /** The version that is installed on each machine, also while its host is down. */

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { runName } from "../../master/loop/backup/backup-runs.js";
 import type { IMasterClient } from "../../nodehost/index.js";
 import { SimCluster } from "../hosts/sim-cluster.js";
-import { volume } from "../kit/volume.js";
+import { seedsOf } from "../kit/volume.js";
 import { HOUR_MS, LAYOUTS, WrongClocks } from "./wrong-clocks.js";
 
 for (const [name, layout] of Object.entries(LAYOUTS)) {
   test(`nothing expires or runs early with wrong clocks on ${name}, in any order of starts`, async () => {
-    for (let seed = 1; seed <= volume(1, 10); seed++) {
+    for (const seed of seedsOf(1, 10)) {
       await assert.doesNotReject(new WrongClocks(seed, layout).run(), `seed ${seed}`);
     }
   });

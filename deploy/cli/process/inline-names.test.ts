@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { SourceMap } from "node:module";
 import { test } from "node:test";
 import { transformSync } from "esbuild";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import { inlineNames } from "./inline-names.js";
 
 test("every word keeps its place in the source, wherever the calls of the helper are", () => {

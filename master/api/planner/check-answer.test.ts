@@ -1,8 +1,8 @@
 /** Tests the check of a planner module's answer. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { hostFromWire, shardFromWire } from "../../../shared/client/masters/index.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { checkAnswer } from "./check-answer.js";
 
 const INPUT = {

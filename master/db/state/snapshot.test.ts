@@ -1,9 +1,9 @@
 /** Tests snapshots, views and the state machine of shard 0. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { create, facts, open, spec, withShard } from "../../../test/kit/db/db-fixtures.js";
 import { CREATE_V1 } from "../../../test/kit/db/db-golden-v1.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import {
   applyCommand,
   type Command,

@@ -1,9 +1,9 @@
 /** Tests splits in shard 0: their two outcomes, what they exclude, and that any order of commands keeps the slots whole. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { SLOTS } from "../../../shared/codec/slots.js";
 import { confirm, membership, open, place, spec, withShard } from "../../../test/kit/db/db-fixtures.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import {
   applyBytes,
   areFirstSlots,

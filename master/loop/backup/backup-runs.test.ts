@@ -4,8 +4,8 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import fc from "fast-check";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { listRuns, parseManifest, prune, pruneIncomplete, runName, writeStarted } from "./backup-runs.js";
 
 const manifest = (shardIds: number[], more: object): string =>

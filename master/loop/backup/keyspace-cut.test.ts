@@ -12,7 +12,7 @@ import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../../
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { operationCall } from "../../../shared/objects/operations.js";
 import { LATE_MS, SHARDS, SimObjects } from "../../../test/hosts/sim-objects.js";
-import { volume } from "../../../test/kit/volume.js";
+import { seedsOf } from "../../../test/kit/volume.js";
 import { type CutPort, cutKeyspace } from "./keyspace-cut.js";
 
 const KEYS = ["0", "1", "4", "5"];
@@ -133,7 +133,7 @@ async function checkRestored(objects: SimObjects, backup: Backup, replicaId: num
   assert.deepEqual(got, sent, `the messages of ${backup.name} arrive once`);
 }
 
-for (let seed = 1; seed <= volume(3, 40); seed++) {
+for (const seed of seedsOf(3, 40)) {
   test(`a keyspace that is restored from a backup has each message once: seed ${seed}`, async () => {
     const objects = await SimObjects.open(seed, Account);
     const { world } = objects.cluster;

@@ -1,7 +1,7 @@
 /** Tests balancing by the load of shards: hot shards leave busy hosts, and then the transfers stop. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import { volume } from "../../../test/kit/volume.js";
 import { apart, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";

@@ -1,7 +1,7 @@
 /** Tests which replicas count as diverged, from state hashes at one index: only an agreeing majority decides. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import { judge, type StateAnswer } from "../index.js";
 
 /** "aab-" are the hashes of the voters, with "-" for none. Letters after "/" are those of non-voting members. */

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { withRun } from "../../../test/kit/byte-runs.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import {
   decodeKvAnswer,
   decodeKvCommand,

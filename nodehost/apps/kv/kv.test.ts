@@ -1,7 +1,7 @@
 /** The kv machine: effects of commands, hashes, and snapshots of one moment while updates go on. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import type { SnapshotSink } from "../../rsm/index.js";
 import { checkStateMachine } from "../../testkit/machine-kit.js";
 import { KvMachine, kvApp } from "./kv.js";

@@ -3,8 +3,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { OpError } from "../../../shared/errors.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { RequestState } from "./requests.js";
 

@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import {
@@ -15,6 +14,7 @@ import {
   entriesOf,
   sealBlock,
 } from "../../../shared/raft/block.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { ProposalQueue } from "./proposal-queue.js";
 import { RequestState } from "./requests.js";
 

@@ -14,7 +14,7 @@ import { returnedBy } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
-import { volume } from "../../../test/kit/volume.js";
+import { seedsOf } from "../../../test/kit/volume.js";
 
 const START = 100;
 const ACCOUNTS = Array.from({ length: 100 }, (_, i) => `${i}`);
@@ -133,13 +133,13 @@ class Bank {
   }
 }
 
-const SEEDS = volume(4, 60);
+const SEEDS = seedsOf(4, 60);
 const TRANSFERS = 25;
 const CLIENTS = 6;
 /** Longest pause of a client between two transfers, so that faults hit the load. */
 const PAUSE_MS = 200;
 
-for (let seed = 1; seed <= SEEDS; seed++) {
+for (const seed of SEEDS) {
   test(`each transfer and alarm applies once, whatever happens to the hosts: seed ${seed}`, async () => {
     const objects = await SimObjects.open(seed, Account);
     const bank = new Bank(objects);

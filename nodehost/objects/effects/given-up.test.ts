@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
-import fc from "fast-check";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject, Refusal } from "../../../shared/objects/define.js";
 import { GiveUp } from "../../../shared/objects/retry.js";
 import { decodeValue, encodeValue, ValueReader } from "../../../shared/objects/value.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { TestObjects } from "../../testkit/test-objects.js";

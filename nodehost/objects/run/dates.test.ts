@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { EncodedRecord } from "../../../shared/objects/operations.js";
 import { holdsDate } from "../../../shared/objects/value.js";
 import { Calendar, TIMES } from "../../../test/kit/calendar.js";
 import { all } from "../../../test/kit/data-model.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import {
   decodeValue,

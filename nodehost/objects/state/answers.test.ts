@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { fingerprintOf } from "./answers.js";
 

@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as fc from "fast-check";
 import { type Tree, ValueWriter } from "../../../shared/objects/value.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { volume } from "../../../test/kit/volume.js";
 import { applyChanges, Draft } from "./draft.js";
 

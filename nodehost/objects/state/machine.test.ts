@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
 import type { CallId } from "../../../shared/objects/port.js";
 import { encodeValue, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { runInserter } from "../../../test/kit/byte-runs.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../app.js";

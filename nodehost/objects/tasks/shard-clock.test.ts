@@ -5,7 +5,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { type ObjectShardStatus, operationCall } from "../../../shared/objects/operations.js";
 import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
-import { volume } from "../../../test/kit/volume.js";
+import { seedsOf } from "../../../test/kit/volume.js";
 
 const Clock = defineObject("clock", {
   initial: () => ({ rangMs: 0 }),
@@ -76,7 +76,7 @@ test("a host that was briefly ahead does not move its shard", async () => {
 });
 
 test("through crashes and changes of the leader the time advances, and never goes back", async () => {
-  for (let seed = 1; seed <= volume(2, 20); seed++) {
+  for (const seed of seedsOf(2, 20)) {
     const { objects, world, ask, startMs } = await openAhead(seed);
     const beganMs = world.nowMs;
     const isRunning = (): boolean => world.nowMs < beganMs + 15_000;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import type { OpError } from "../../errors.js";
 import { checkNotTooFar, timeOfRefusal, tooLate } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
 import { withRun } from "../../../test/kit/byte-runs.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { MalformedError } from "../../codec/bytes.js";
 import { decodeValue, EXACT, encodeValue, encodeWith, ValueReader } from "../../objects/value.js";
 import { decode, encode } from "./values.js";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
 import { type TestContext, test } from "node:test";
-import fc from "fast-check";
 import { withRun } from "../../../test/kit/byte-runs.js";
+import { fc } from "../../../test/kit/fast-check.js";
 import { RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { MalformedError } from "../../codec/bytes.js";

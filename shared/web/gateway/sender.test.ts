@@ -1,7 +1,7 @@
 /** Tests the pace of replies on a simulated line, with the test's own time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../test/kit/fast-check.js";
 import { createRealEnv } from "../../env/real-env.js";
 import { decodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";

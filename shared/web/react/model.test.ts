@@ -9,7 +9,7 @@ import { createElement as h, StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
-import { volume } from "../../../test/kit/volume.js";
+import { seedsOf } from "../../../test/kit/volume.js";
 import type { ObjectDefinition } from "../../objects/definition.js";
 import { type BrowserClient, connect, isRefusal } from "../browser/index.js";
 import type { FollowRequest, Reply, Request, WatchRequest } from "../browser/protocol.js";
@@ -304,6 +304,6 @@ async function run(t: TestContext, seed: number): Promise<void> {
 // React asks the window for the present event, and for the element that has the focus.
 Object.assign(globalThis, { window: { HTMLIFrameElement: class {} } });
 
-for (let seed = 1; seed <= volume(12, 40); seed++) {
+for (const seed of seedsOf(12, 40)) {
   test(`hooks show what the model says, and only to its user: seed ${seed}`, (t) => run(t, seed));
 }

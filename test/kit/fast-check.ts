@@ -1,0 +1,7 @@
+/** fast-check with the seed of the run. By itself it draws a new seed each time, so the gate would not repeat. */
+import fc from "fast-check";
+import { FIRST_SEED } from "./volume.js";
+
+fc.configureGlobal({ seed: FIRST_SEED });
+
+export { fc };
