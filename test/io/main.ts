@@ -14,7 +14,7 @@ interface Flags {
 const { only, quick } = read<Flags>(
   command("io-sweep", "A disk that fails at its n-th operation beneath every call; code 1 if something was wrong")
     .option("--only <word>", "only calls whose name contains it", "")
-    .option("--quick", "not every n, as npm run test:sim does", false),
+    .option("--quick", "not every n, as npm run test:long does", false),
 );
 let failed = 0;
 for (const one of CASES.filter(({ name }) => name.includes(only))) {

@@ -281,7 +281,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'if (split.stage === "aborted") return undo(',
     replace: 'if (split.stage !== "preparing") return undo(',
     invariant: "a parent takes commands again although its children have its slots (M13)",
-    tests: ["test/system-sim/splits.long.test.ts"],
+    tests: ["test/system-sim/splits.test.ts"],
   },
   {
     id: "published-without-voter",
@@ -289,7 +289,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const needed = missing.find(({ votes }) => votes);",
     replace: "if (missing.length <= 2) return publish(running);\n  const needed = missing[0];",
     invariant: "a child gets its slots while one of its voters has no replica (M13)",
-    tests: ["test/system-sim/splits.long.test.ts"],
+    tests: ["test/system-sim/splits.test.ts"],
   },
   {
     id: "ended-split-not-aborted",
@@ -297,7 +297,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'split.stage === "preparing") abortSplit(',
     replace: 'split.stage === "undone") abortSplit(',
     invariant: "a parent stays frozen after the operation of its split has ended (V9)",
-    tests: ["test/system-sim/splits.long.test.ts"],
+    tests: ["test/system-sim/splits.test.ts"],
   },
   {
     id: "silent-machines-have-no-vote",

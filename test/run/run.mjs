@@ -10,7 +10,7 @@
  *   --minutes <n>       ends and fails a run that takes longer, including installation and build
  *   --list              prints the files in the order of their start, and runs nothing
  *
- * With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run.
+ * With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run. DRUMLINE_TEST_SEED is the first seed of random tests.
  */
 import { execFile, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
@@ -40,6 +40,8 @@ function optionsOf(verb, args) {
   const { values, positionals } = parsed(args);
   const minutes = Number(values.minutes ?? Number.POSITIVE_INFINITY);
   if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
+  const seed = process.env.DRUMLINE_TEST_SEED ?? "1";
+  if (!/^[1-9]\d{0,8}$/.test(seed)) throw new Failure(`DRUMLINE_TEST_SEED is ${seed}, expected 1 to 999999999`, 2);
   const major = values.node ?? (verb === "test:node" ? (positionals[0] ?? "24") : undefined);
   const words = verb === "test:node" ? [] : positionals;
   return { words, budget: minutes * 60, major, list: values.list === true };
@@ -65,7 +67,7 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, atOnce, hasLongVolume, hasLowPriority }, { node, budget, verb }) {
+async function runGroup({ name, files, atOnce, hasLongVolume }, { node, budget, verb }) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
@@ -80,7 +82,7 @@ async function runGroup({ name, files, atOnce, hasLongVolume, hasLowPriority }, 
   if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
   // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
   if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
-  const program = ["test/run/group.mjs", `--at-once=${atOnce}`, ...(hasLowPriority ? ["--low-priority"] : [])];
+  const program = ["test/run/group.mjs", `--at-once=${atOnce}`];
   const compiled = files.map((path) => `dist/${path.replace(/ts$/, "js")}`);
   const startedMs = performance.now();
   const { code, ended, signal } = await run(node, [...program, ...compiled], env, budget * 1000 - startedMs);

@@ -1,17 +1,21 @@
 /**
  * Says which test files each npm script runs, and in which order.
  *
- *   test          the quick files
- *   test:more     the other files that have no suffix
- *   test:sim      the simulators with their long volume
- *   test:long     x.long.test.ts, and the other files below test/ that have a long volume
- *   test:root     x.root.test.ts: need root, strace or network namespaces
- *   test:package  x.registry.test.ts: need the npm registry
- *   test:manual   x.manual.test.ts: not part of CI
- *   test:node     the files whose result depends on the version of Node
+ * The gate, `.ci/run`, has the quick volume and fixed seeds:
+ *   test            the quick files
+ *   test:more       the other unit tests, and the files of `GATE`
  *
- * `suiteOf` gives each file one suite, so none is left out. Only the files of test:node, and the three simulators of
- * which `npm test` runs the first seeds, are in a second one.
+ * The full run adds these parts:
+ *   test:scenarios  the other files below test/ that have no suffix
+ *   test:sim        the simulators, with their long volume
+ *   test:volume     the other files without a suffix that have a long volume or take the seed of the run
+ *   test:e2e        x.long.test.ts in test/e2e
+ *   test:long       the other x.long.test.ts
+ *   test:root       x.root.test.ts: need root, strace or network namespaces
+ *   test:package    x.registry.test.ts: need the npm registry
+ *   test:node       the files whose result depends on the version of Node
+ *
+ * Neither runs test:manual, x.manual.test.ts. test/tidy/suites.test.ts checks that no other file is left out.
  *
  * An entry of a list below is the beginning of a path. An entry that matches no file fails every run, because a file
  * that was renamed would otherwise change its suite unnoticed.
@@ -83,21 +87,52 @@ const NOT_QUICK = [
   "deploy/server/open.test.ts",
 ];
 
-/** They get only the processor time that nothing else wants, so they must have no limit in real time. */
-const SIMULATORS = [
-  "test/api/overload.test.ts",
-  "test/drafts/drafts.test.ts",
-  "test/hosts/hosts.test.ts",
-  "test/hosts/idle-shards.test.ts",
+/** The files below test/ that the gate runs besides the quick ones. The unit tests of the product all belong to it. */
+const GATE = [
+  // The first seeds of the simulators, and the files that planted bugs name
   "test/hosts/objects.test.ts",
-  "test/hosts/seeds.test.ts",
-  "test/hosts/splits.test.ts",
-  "test/io/io-faults.long.test.ts",
+  "test/hosts/sick-host.test.ts",
+  "test/mutants/bank.test.ts",
+  "test/mutants/named-seeds.test.ts",
   "test/sim/sim.test.ts",
+  "test/storage/power-sweep.test.ts",
   "test/system-sim/empty-master.test.ts",
   "test/system-sim/heaps.test.ts",
-  "test/system-sim/smoke-",
+  "test/system-sim/sick-host.test.ts",
+  "test/system-sim/silent-hosts.test.ts",
+  "test/system-sim/splits.test.ts",
   "test/system-sim/versions.test.ts",
+  "test/system-sim/wrong-clocks.test.ts",
+  // What releases stored and offered
+  "test/compat/forms.test.ts",
+  "test/compat/recorded",
+  "test/compat/surface.test.ts",
+  "test/e2e/rolling-upgrade.e2e.test.ts",
+  // The package, and its generated pages
+  "test/api/report.test.ts",
+  "test/pack/pack.test.ts",
+  "test/tidy/",
+];
+
+/** They start a cluster of real processes, and mostly wait for it. One of them at a time runs beside the other files. */
+const CLUSTERS = [
+  "deploy/cli/admin/data.test.ts",
+  "deploy/cli/admin/master-admin.test.ts",
+  "deploy/cli/admin/orders.test.ts",
+  "deploy/cli/cli.test.ts",
+  "deploy/cli/local/cluster-life.test.ts",
+  "deploy/cli/process/planner-process.test.ts",
+  "test/e2e/",
+  "test/pack/pack.test.ts",
+];
+
+/** The files of test:sim. */
+const SIMULATORS = [
+  "test/hosts/new-objects.long.test.ts",
+  "test/hosts/objects.test.ts",
+  "test/hosts/seeds.test.ts",
+  "test/sim/sim.test.ts",
+  "test/system-sim/smoke-",
 ];
 
 /** Code that relies on parts of Node which change between its major versions. */
@@ -151,6 +186,8 @@ const FIRST = [
   "test/e2e/shop.long.test.ts",
   "test/e2e/splits.long.test.ts",
   "test/e2e/upgrade-objects.long.test.ts",
+  "test/hosts/objects.test.ts",
+  "test/mutants/named-seeds.test.ts",
   "test/mutants/sample.long.test.ts",
   "test/neighbours/",
   "test/pack/",
@@ -158,72 +195,75 @@ const FIRST = [
   "test/system-sim/smoke-",
 ];
 
-const SUITE_OF_SUFFIX = { long: "test:long", root: "test:root", registry: "test:package", manual: "test:manual" };
+const SUFFIXES = ["long", "root", "registry", "manual"];
 
-/** The import by which a file uses test/kit/volume.ts. */
-const VOLUME = /^import .* from ".*\/kit\/volume\.js";$/m;
+/** The imports by which a file gets its volume or its seeds from the run. */
+const VOLUME = /^import .* from ".*\/kit\/(volume|fast-check)\.js";$/m;
 
 /** Number of files that run at the same time, for two cores: most tests wait for a part of their time. */
 const AT_ONCE = 3;
+
+/** `has` selects the files of a suite. Words choose among those of `reaches`, so any file can be run with either volume. */
+const SUITES = {
+  test: { has: isQuick, reaches: isPlain },
+  "test:more": { has: (path) => isInGate(path) && !isQuick(path) },
+  "test:scenarios": { has: (path) => isPlain(path) && !isInGate(path) && !hasVolume(path) },
+  "test:sim": { has: (path) => isIn(SIMULATORS, path), hasLongVolume: true, atOnce: 2 },
+  "test:volume": { has: (path) => isPlain(path) && hasVolume(path) && !isIn(SIMULATORS, path), hasLongVolume: true },
+  "test:e2e": { has: (path) => isLong(path) && isIn(CLUSTERS, path), hasLongVolume: true, atOnce: AT_ONCE },
+  "test:long": {
+    has: (path) => isLong(path) && !isIn(CLUSTERS, path) && !isIn(SIMULATORS, path),
+    reaches: (path) => isLong(path) || (isPlain(path) && hasVolume(path)),
+    hasLongVolume: true,
+    atOnce: AT_ONCE,
+  },
+  "test:root": { has: (path) => suffixOf(path) === "root", atOnce: AT_ONCE },
+  "test:package": { has: (path) => suffixOf(path) === "registry", atOnce: AT_ONCE },
+  "test:node": { has: (path) => isPlain(path) && isIn(NODE_DEPENDENT, path) },
+  "test:manual": { has: (path) => suffixOf(path) === "manual", atOnce: 1 },
+};
 
 /**
  * The groups of files that a script runs. Groups run at the same time; each starts its files in order, `atOnce` at a
  * time. Words choose the files whose path contains one of them.
  */
 export function planOf(verb, words) {
+  const { has, reaches = has, hasLongVolume = false, atOnce } = SUITES[verb];
   // The sources count, so that the output of a deleted test cannot run.
   const all = listFiles(["shared", "nodehost", "master", "deploy", "test"], ".test.ts");
   checkLists(all);
   const chosen = all.filter((path) =>
-    words.length === 0 ? isPartOf(verb, path) : words.some((word) => path.includes(word)) && canRun(verb, path),
+    words.length === 0 ? has(path) : words.some((word) => path.includes(word)) && reaches(path),
   );
   const files = [...chosen.filter((path) => isIn(FIRST, path)), ...chosen.filter((path) => !isIn(FIRST, path))];
-  return groupsOf(verb, files).filter((group) => group.files.length > 0);
+  const groups =
+    atOnce === undefined
+      ? [
+          { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: AT_ONCE },
+          { name: "clusters", files: files.filter((path) => isIn(CLUSTERS, path)), atOnce: 1 },
+        ]
+      : [{ name: verb.replace("test:", ""), files, atOnce }];
+  return groups.filter((group) => group.files.length > 0).map((group) => ({ ...group, hasLongVolume }));
 }
 
-function groupsOf(verb, files) {
-  const name = verb.replace("test:", "");
-  if (verb === "test:sim") return [{ name, files, atOnce: 2, hasLongVolume: true, hasLowPriority: true }];
-  if (verb === "test:long") return [{ name, files, atOnce: AT_ONCE, hasLongVolume: true }];
-  if (verb === "test:manual") return [{ name, files, atOnce: 1 }];
-  if (verb === "test:root" || verb === "test:package") return [{ name, files, atOnce: AT_ONCE }];
-  // These mostly wait for their processes, so one of them at a time runs beside the others.
-  const isE2e = (path) => isIn(["test/e2e/", "test/chaos/"], path);
-  return [
-    { name: "tests", files: files.filter((path) => !isE2e(path)), atOnce: AT_ONCE },
-    { name: "e2e", files: files.filter(isE2e), atOnce: 1 },
-  ];
-}
-
-function isPartOf(verb, path) {
-  if (verb === "test") return isQuick(path);
-  if (verb === "test:node") return suffixOf(path) === undefined && isIn(NODE_DEPENDENT, path);
-  return suiteOf(path) === verb;
-}
-
-/** Words also reach files of other suites, so that any file can be run with either volume. */
-function canRun(verb, path) {
-  const suffix = suffixOf(path);
-  if (verb === "test") return suffix === undefined;
-  if (verb === "test:more") return suffix === undefined && !isQuick(path);
-  if (verb === "test:long") return suffix === "long" || (suffix === undefined && hasVolume(path));
-  return isPartOf(verb, path);
-}
-
-function suiteOf(path) {
-  if (isIn(SIMULATORS, path)) return "test:sim";
-  const suffix = suffixOf(path);
-  if (suffix !== undefined) return SUITE_OF_SUFFIX[suffix];
-  if (path.startsWith("test/") && hasVolume(path)) return "test:long";
-  return isQuick(path) ? "test" : "test:more";
+function isInGate(path) {
+  return isQuick(path) || (isPlain(path) && (!path.startsWith("test/") || isIn(GATE, path)));
 }
 
 function isQuick(path) {
-  return suffixOf(path) === undefined && isIn(QUICK, path) && !isIn(NOT_QUICK, path);
+  return isPlain(path) && isIn(QUICK, path) && !isIn(NOT_QUICK, path);
+}
+
+function isPlain(path) {
+  return suffixOf(path) === undefined;
+}
+
+function isLong(path) {
+  return suffixOf(path) === "long";
 }
 
 function suffixOf(path) {
-  return Object.keys(SUITE_OF_SUFFIX).find((suffix) => path.endsWith(`.${suffix}.test.ts`));
+  return SUFFIXES.find((suffix) => path.endsWith(`.${suffix}.test.ts`));
 }
 
 function hasVolume(path) {
@@ -235,7 +275,7 @@ function isIn(list, path) {
 }
 
 function checkLists(paths) {
-  const entries = new Set([...QUICK, ...NOT_QUICK, ...SIMULATORS, ...NODE_DEPENDENT, ...FIRST]);
+  const entries = new Set([...QUICK, ...NOT_QUICK, ...GATE, ...CLUSTERS, ...SIMULATORS, ...NODE_DEPENDENT, ...FIRST]);
   const stale = [...entries].filter((entry) => !paths.some((path) => path.startsWith(entry)));
   if (stale.length > 0) throw new Failure(`no test file matches ${stale.join(", ")}; correct test/run/suites.mjs`);
 }
