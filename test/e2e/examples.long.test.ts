@@ -12,11 +12,6 @@ import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
 import { findTrees } from "../mutants/build.js";
-// The examples of tests for objects, whose tests run here.
-import "../../examples/agent/agent.test.js";
-import "../../examples/chat/chat.test.js";
-import "../../examples/limiter.test.js";
-import "../../examples/shop/shop.test.js";
 
 /** Lines that must be printed, in this order. */
 const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {

@@ -230,7 +230,7 @@ const SUITES = {
 export function planOf(verb, words) {
   const { has, reaches = has, hasLongVolume = false, atOnce } = SUITES[verb];
   // The sources count, so that the output of a deleted test cannot run.
-  const all = listFiles(["shared", "nodehost", "master", "deploy", "test"], ".test.ts");
+  const all = listFiles(["shared", "nodehost", "master", "deploy", "examples", "test"], ".test.ts");
   checkLists(all);
   const chosen = all.filter((path) =>
     words.length === 0 ? has(path) : words.some((word) => path.includes(word)) && reaches(path),
