@@ -23,11 +23,16 @@ test("all hosts are lost: one command brings the shards back from a backup, on n
 
   const lost = [0, 1, 2].map((i) => d.hosts.get(i)?.hostId ?? "");
   for (const i of [0, 1, 2]) await d.closeHost(i);
-  const isOutage = async () => (await d.status()).mode === "observing";
-  await eventually("the masters see a large outage", isOutage);
+  const lastModes = async (): Promise<string> => {
+    const { events } = await d.call(MASTER_SERVICE.listEvents, {});
+    const since = events.findLastIndex(({ kind }) => kind === "backup.made");
+    return events.flatMap(({ kind }, at) => (at > since && kind?.startsWith("mode.") ? kind : [])).join(" ");
+  };
+  await eventually("the masters see a large outage", async () => (await lastModes()).endsWith("mode.observer"));
+  const before = await lastModes();
   await Promise.all([3, 4, 5].map((i) => d.openHost(i)));
   // The end of the outage gives silent hosts a new timeout, in which a restore is refused even after a good dry run.
-  await eventually("the new hosts have ended the outage", async () => !(await isOutage()));
+  await eventually("the new hosts have ended the outage", async () => (await lastModes()).length > before.length);
   const plan = await eventually("the shards are known to be lost", async () => {
     const looked = await restore({ dryRun: true });
     return looked.shards.length === 2 ? looked : undefined;

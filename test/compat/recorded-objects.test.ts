@@ -23,7 +23,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
 import { Build } from "./build.js";
-import { oldBuild } from "./old-build.js";
+import { oldBuild, PEERS } from "./old-build.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
@@ -149,10 +149,10 @@ for (const release of releases()) {
     await reopened.close();
     const { NodeHost: OldHost } = await (await oldBuild(release)).library();
     const opening = OldHost.open({ raftAddress: raftOf(HOSTS[0] ?? ""), dataDir: join(top, "host-1") });
-    await assert.rejects(
-      opening.then((host) => host.close()),
-      { code: "DL_ERR_VERSION" },
-    );
+    const closing = opening.then((host) => host.close());
+    // The way back closes only if the level has risen.
+    if (PEERS.some((peer) => peer.release === release && peer.featureLevel === FEATURE_LEVEL)) await closing;
+    else await assert.rejects(closing, { code: "DL_ERR_VERSION" });
   });
 
   test(`${release}: the object shards of the backup continue on another host`, NEEDS_PLACES, async (t) => {

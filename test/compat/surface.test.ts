@@ -62,6 +62,7 @@ const MORE_PARTS =
 const WIDER_BY_PARAMETER = [
   /^(FindOptions\.(after\.value|equals|from|prefix|to)|FollowOptions\.after): .* is removed$/,
   /^TestObjects\.(find|follow)\(\{ caller, \.\.\.options \}\): F\w+Options.* is removed$/,
+  /^IndexValueOf: is .* \? Counted<Exclude</,
   /^(ObjectDefinition\.indexes|defineObject\(definition\)): .* => Index(Value|Input) \| undefined>/,
 ];
 

@@ -47,7 +47,7 @@ const LIFE_CYCLE = ["prepare", "prepack"];
 
 test("scripts run the bootstrap in place of the shell; npm's own steps are prepare and prepack only", () => {
   for (const [name, script] of Object.entries(manifest.scripts)) {
-    assert.match(script, /^exec node deploy\/build\/bootstrap\.mjs [a-z:-]+$/, name);
+    assert.match(script, /^exec node deploy\/build\/bootstrap\.mjs [a-z0-9:-]+$/, name);
     if (!LIFE_CYCLE.includes(name)) assert.doesNotMatch(name, /^(pre|post)/);
   }
 });
