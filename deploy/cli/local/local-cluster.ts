@@ -141,7 +141,7 @@ export class LocalCluster {
       const process = this.#spawnHost({ name, dataDir, ports });
       this.hosts.push({ name, dataDir, ports, process, ...UNKNOWN });
     }
-    await Promise.all(this.hosts.map((host) => awaitHost(host)));
+    await Promise.all(this.hosts.slice(this.hosts.length - bases.length).map((host) => awaitHost(host)));
   }
 
   /** Starts the host again with its data. */

@@ -1,5 +1,6 @@
 /** Calls the other systems through their usual Node clients. Each answer waits for a flushed majority of three. */
 import type { Etcd3 } from "etcd3";
+import type { Redis } from "ioredis";
 import { ACCOUNTS, type Driver, sumOver } from "./plan.js";
 
 const HOST = "127.0.0.1";
@@ -7,12 +8,13 @@ const POSTGRES_CONNECTIONS = 32;
 /** Limit of a put after a failure. etcd itself would wait 7 s for one that it has forwarded to a dead leader. */
 const ETCD_FAILOVER_MS = 500;
 
-async function valkey([port = 0]: readonly number[]): Promise<Driver> {
-  const { Redis } = await import("ioredis");
-  const redis = new Redis({ host: HOST, port, enableAutoPipelining: true });
+/**
+ * Returns the wait for a flushed majority, which the writes of one turn share. WAIT makes the primary ask its replicas,
+ * which otherwise report once a second.
+ */
+export function sharedFlush(redis: Redis): () => Promise<unknown> {
   let shared: Promise<unknown> | undefined;
-  // The writes of one turn share the wait. WAIT makes the primary ask its replicas, which otherwise report once a second.
-  const flushed = (): Promise<unknown> => {
+  return () => {
     shared ??= new Promise((resolve) => {
       setImmediate(() => {
         shared = undefined;
@@ -21,6 +23,12 @@ async function valkey([port = 0]: readonly number[]): Promise<Driver> {
     });
     return shared;
   };
+}
+
+async function valkey([port = 0]: readonly number[]): Promise<Driver> {
+  const { Redis } = await import("ioredis");
+  const redis = new Redis({ host: HOST, port, enableAutoPipelining: true });
+  const flushed = sharedFlush(redis);
   const read = async (account: number): Promise<number> => Number(await redis.get(`a${account}`));
   const write = (account: number): Promise<unknown> => Promise.all([redis.incr(`a${account}`), flushed()]);
   return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };

@@ -32,33 +32,39 @@ function serve(file: string, args: readonly string[], defer: Defer, options: Spa
   return child;
 }
 
+/** A text says why Valkey cannot run here. */
+export async function findValkey(): Promise<{ readonly file: string; readonly version: string } | string> {
+  const file = find("valkey-server") ?? find("redis-server");
+  if (file === undefined) return "neither valkey-server nor redis-server is on the PATH";
+  const version = / v=(\d+\.\d+)/.exec(await run(file, ["--version"]))?.[1] ?? "";
+  return Number(version) >= 7.2 ? { file, version } : `${file} has version ${version}, but WAITAOF needs 7.2`;
+}
+
+/** With the port of a `primary` it is a replica. */
+export function serveValkey(
+  file: string,
+  { dir, port, primary }: { dir: string; port: number | undefined; primary: number | undefined },
+  defer: Defer,
+): ChildProcess {
+  mkdirSync(dir, { recursive: true });
+  const durable = ["--appendonly", "yes", "--appendfsync", "always", "--save", "", "--repl-diskless-sync-delay", "0"];
+  const role = primary === undefined ? [] : ["--replicaof", HOST, `${primary}`];
+  return serve(file, ["--bind", HOST, "--port", `${port}`, "--dir", dir, ...durable, ...role], defer);
+}
+
 const valkey: System = {
   name: "Valkey",
   async start(directory, defer) {
-    const server = find("valkey-server") ?? find("redis-server");
-    if (server === undefined) return "neither valkey-server nor redis-server is on the PATH";
-    const version = / v=(\d+\.\d+)/.exec(await run(server, ["--version"]))?.[1];
-    if (!(Number(version) >= 7.2)) return `${server} has version ${version}, but WAITAOF needs 7.2`;
+    const found = await findValkey();
+    if (typeof found === "string") return found;
+    const { file: server, version } = found;
     const ports = await freePortTriples(3);
-    const servers = ports.map((port, i) => {
-      const dir = join(directory, `${i}`);
-      mkdirSync(dir);
-      const durable = [
-        "--appendonly",
-        "yes",
-        "--appendfsync",
-        "always",
-        "--save",
-        "",
-        "--repl-diskless-sync-delay",
-        "0",
-      ];
-      const role = i === 0 ? [] : ["--replicaof", HOST, `${ports[0]}`];
-      return serve(server, ["--bind", HOST, "--port", `${port}`, "--dir", dir, ...durable, ...role], defer);
-    });
+    const servers = ports.map((port, i) =>
+      serveValkey(server, { dir: join(directory, `${i}`), port, primary: i > 0 ? ports[0] : undefined }, defer),
+    );
     const info = (): Promise<string> => run(server.replace(/server$/, "cli"), ["-p", `${ports[0]}`, "info"]);
     await eventually("two replicas of Valkey", async () => (await info()).match(/state=online/g)?.length === 2);
-    return { version: `${version}`, access: { kind: "valkey", ports }, pids: pidsOf(servers), offer };
+    return { version, access: { kind: "valkey", ports }, pids: pidsOf(servers), offer };
   },
 };
 

@@ -44,6 +44,11 @@ export function usageOf(pids: readonly number[]): Usage {
   };
 }
 
+/** Without mapped files, which the kernel can drop. */
+export function privateMiB(pid: number): number {
+  return numberIn(`/proc/${pid}/status`, /^RssAnon:\s+(\d+)/m) / 1024;
+}
+
 /** Proportional set size: memory that processes share counts once. */
 export function memoryMiB(pids: readonly number[]): number {
   return sum(withChildren(pids), (pid) => numberIn(`/proc/${pid}/smaps_rollup`, /^Pss:\s+(\d+)/m)) / 1024;

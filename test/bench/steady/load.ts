@@ -8,8 +8,7 @@ export interface Times {
   readonly failed: number;
 }
 
-/** Resolves to false if the time of this call does not count. */
-type Call = () => Promise<boolean>;
+type Call = () => Promise<void>;
 
 export class FixedLoad {
   readonly #timer: NodeJS.Timeout;
@@ -39,14 +38,14 @@ export class FixedLoad {
 
   #begin(call: Call, dueMs: number): void {
     const period = this.#period;
-    const end = (counts: boolean): void => {
-      if (counts) period.histogram.recordValue(Math.ceil(1_000 * (performance.now() - dueMs)));
+    const end = (): void => {
+      period.histogram.recordValue(Math.ceil(1_000 * (performance.now() - dueMs)));
       if (--period.open === 0) period.onEnded();
     };
     period.open += 1;
     call().then(end, () => {
       period.failed += 1;
-      end(true);
+      end();
     });
   }
 }

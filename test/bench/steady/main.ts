@@ -1,53 +1,65 @@
-/** `npm run bench -- steady`: what callers notice of background work, under a fixed load. */
+/** `npm run bench -- steady`: repairs, restarts, splits and backups of real data, and what callers notice of them. */
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";
 import { aligned, shown } from "../accounts/report.js";
 import { commit, homeOf, ROOT } from "../programs.js";
 import { machine } from "../report.js";
-import { measureSteady, WORK, type Work } from "./run.js";
+import { startDrumline } from "./drumline.js";
+import { type Figures, measureSteady } from "./run.js";
+import { type Place, WORK, type Work } from "./subject.js";
+import { startValkey } from "./valkey.js";
+
+const SYSTEMS = ["memory", "disk", "valkey"] as const;
 
 interface Flags {
+  readonly systems: (typeof SYSTEMS)[number][];
   readonly rows: Work[];
   readonly objects: number;
-  readonly rate?: number;
+  readonly rate: number;
   readonly seconds: number;
   readonly build?: string;
   readonly dir: string;
 }
 
-const IDS = Object.keys(WORK);
+const list = (text: string): string[] => text.split(",");
+const problemOf = (flag: string, given: readonly string[], known: readonly string[]): string | undefined =>
+  given.every((id) => known.includes(id)) ? undefined : `${flag} takes some of ${known.join(", ")}`;
 
 const flags = read<Flags>(
-  command("bench -- steady", "The times of calls at rest and during background work, on four hosts")
-    .option("--rows <ids>", "only this work", (text) => text.split(","), IDS)
+  command("bench -- steady", "The times of background work with real data, and of the calls beside it")
+    .option("--systems <ids>", "objects in memory, objects on disk, and Valkey", list, [...SYSTEMS])
+    .option("--rows <ids>", "only this work", list, [...WORK])
     .option("--objects <n>", "number of accounts", positive, 1_000_000)
-    .option("--rate <n>", "calls a second; default: a third of the measured maximum", positive)
+    .option("--rate <n>", "calls a second", positive, 1_000)
     .option("--seconds <n>", "length of the rest", positive, 10)
-    .option("--build <build>", "measure the servers of a built checkout or a release, such as fceb3eff")
+    .option("--build <build>", "measure the servers of a built checkout or a release, such as 5b8cd093")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
-  ({ rows }) => (rows.every((id) => IDS.includes(id)) ? undefined : `--rows takes some of ${IDS.join(", ")}`),
+  ({ rows, systems }) => problemOf("--rows", rows, WORK) ?? problemOf("--systems", systems, SYSTEMS),
 );
-const { maximum, rate, phases } = await measureSteady({
-  home: flags.build === undefined ? ROOT : await homeOf(flags.build),
-  work: flags.rows,
-  objects: flags.objects,
-  rate: flags.rate,
-  restMs: 1_000 * flags.seconds,
-  under: flags.dir,
-  note: (text) => process.stderr.write(`bench: ${text}\n`),
-});
-const restMs = phases[0]?.p99Ms ?? Number.NaN;
+
+function report({ phases, maximum, memoryMiB, restartMs }: Figures): string {
+  const rows = phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
+    return [name, ...[tookMs / 1_000, p50Ms, p99Ms, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
+  });
+  return [
+    aligned([["during", "seconds", "median", "p99", "longest call", "own stop", "collection", "failed"], ...rows]),
+    `${shown(maximum)} writes a second at most; ${shown(memoryMiB)} MiB of private memory in the largest server`,
+    `${shown(restartMs / 1_000)} s from a start after a kill until all data answers`,
+  ].join("\n");
+}
+
+const home = flags.build === undefined ? ROOT : await homeOf(flags.build);
 console.log(`${flags.build ?? `commit ${commit()}`}, ${JSON.stringify(machine())}`);
-console.log(`${flags.objects} accounts; ${rate} calls a second, of at most ${shown(maximum)}; times in ms`);
-console.log(
-  aligned([
-    ["during", "seconds", "median", "p99", "to rest [3]", "longest call", "own stop [25]", "collection", "failed"],
-    ...phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
-      return [
-        name,
-        ...[tookMs / 1_000, p50Ms, p99Ms, p99Ms / restMs, slowestMs, ownMs, collectionMs].map(shown),
-        `${failed}`,
-      ];
-    }),
-  ]),
-);
+console.log(`${flags.objects} accounts, ${flags.rate} calls a second; times in ms`);
+for (const system of flags.systems) {
+  const start = (place: Place) => (system === "valkey" ? startValkey(place) : startDrumline(home, system, place));
+  const figures = await measureSteady(start, {
+    work: flags.rows,
+    objects: flags.objects,
+    rate: flags.rate,
+    restMs: 1_000 * flags.seconds,
+    under: flags.dir,
+    note: (text) => process.stderr.write(`bench: ${system}: ${text}\n`),
+  });
+  console.log(`\n${system}\n${typeof figures === "string" ? `left out: ${figures}` : report(figures)}`);
+}

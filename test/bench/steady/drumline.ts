@@ -1,0 +1,135 @@
+/** A master and three hosts with default settings, and a keyspace of accounts. */
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { LocalCluster, type Member } from "../../../deploy/cli/local/local-cluster.js";
+import { connect } from "../../../nodehost/objects.js";
+import { HostClient, type ManagedShard } from "../../../shared/client/index.js";
+import { isOpError } from "../../../shared/errors.js";
+import type { ObjectStorage } from "../../../shared/types/storage.js";
+import { eventually } from "../../kit/wait.js";
+import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
+import { type Begin, PATIENT, type Place, recordOf, type Subject, until } from "./subject.js";
+
+const HOSTS = 3;
+/** Longer than the restart of a host. */
+const DOWN_AFTER_MS = 20_000;
+/** So many keys reach every shard. */
+const PROBES = 200;
+
+interface Account {
+  deposit(amount: number): Promise<number>;
+  balance(): Promise<number>;
+}
+
+/** `home` is the folder of a package, or of a built checkout. */
+export async function startDrumline(home: string, storage: ObjectStorage, place: Place): Promise<Subject> {
+  const cluster = await startCluster(home, storage, place);
+  const connectAll = () => connect(cluster.liveHosts.map(({ apiAddress }) => apiAddress));
+  let client = await connectAll();
+  place.defer(() => client.close());
+  const at = (number: number): Account => client.object("account", `a${number}`) as unknown as Account;
+  return {
+    async create(numbers) {
+      await client.import(numbers.map((number) => ({ type: "account", key: `a${number}`, state: recordOf(number) })));
+    },
+    deposit: (number) => at(number).deposit(1),
+    balance: (number) => at(number).balance(),
+    pids: () => cluster.liveHosts.map(({ process }) => process.pid),
+    work: {
+      snapshot: () => snapshot(cluster),
+      async backup() {
+        const { failed } = await cluster.control.backup({ to: join(place.directory, "backups"), ...PATIENT });
+        assert.equal(failed, 0);
+      },
+      split: () => split(cluster),
+      rolling: () => restartEach(cluster),
+      failover: () => failover(cluster),
+      repair: (begin) => repair(cluster, begin),
+    },
+    async kill() {
+      const hosts = cluster.liveHosts;
+      await client.close();
+      await Promise.all(hosts.map(({ process }) => process.kill()));
+      return async () => {
+        await Promise.all(hosts.map((host) => cluster.restartHost(host)));
+        client = await eventually("a connection", connectAll);
+        // A write needs a majority, and these numbers are not in the sample that is checked.
+        const numbers = Array.from({ length: PROBES }, (_, probe) => 2 * probe + 1);
+        await Promise.all(numbers.map((number) => until(async () => (await at(number).deposit(1)) > 0)));
+      };
+    },
+  };
+}
+
+async function startCluster(home: string, storage: ObjectStorage, { directory, defer }: Place): Promise<LocalCluster> {
+  const module = join(directory, "accounts.mjs");
+  const cluster = new LocalCluster({
+    directory,
+    downAfterMs: DOWN_AFTER_MS,
+    fixedHostPorts: true,
+    program: join(home, "deploy", "drumline.cjs"),
+    hostFlags: () => ["--app-module", module],
+    hostProcess: { env: serverVariablesOf(home) },
+  });
+  defer(() => cluster.stop());
+  const recorder = `import { recordStops } from "${new URL("stops.js", import.meta.url)}";`;
+  const record = `recordStops(${JSON.stringify(join(directory, "stops"))});`;
+  await writeFile(module, [recorder, application(home), record].join("\n"));
+  await cluster.startBroker();
+  await cluster.startMasters(1);
+  await cluster.startHosts(HOSTS);
+  const { control } = cluster;
+  await eventually("all hosts", async () => (await control.hosts()).filter((h) => h.state === "up").length === HOSTS);
+  await eventually("the keyspace", () => control.createKeyspace("main", { app: "accounts", storage }));
+  await control.waitForKeyspace("main", PATIENT);
+  return cluster;
+}
+
+/** Each host saves all its replicas. */
+async function snapshot(cluster: LocalCluster): Promise<void> {
+  const shards = await cluster.control.shards();
+  const save = async ({ apiAddress }: Member): Promise<void> => {
+    const host = new HostClient(apiAddress);
+    const request = ({ shardId }: ManagedShard) =>
+      host.requestSnapshot(shardId, {}, PATIENT).catch((error: unknown) => {
+        if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY") throw error;
+      });
+    await Promise.all(shards.map(request)).finally(() => host.close());
+  };
+  await Promise.all(cluster.hosts.map(save));
+}
+
+async function split({ control }: LocalCluster): Promise<void> {
+  const [shard = assert.fail()] = (await control.keyspace("main")).shards;
+  const { operationId } = await control.splitShard(shard.shardId, { allowPause: true });
+  const { state, detail } = await control.waitForOperation(operationId, PATIENT);
+  assert.equal(state, "done", detail);
+}
+
+async function restartEach(cluster: LocalCluster): Promise<void> {
+  for (const host of cluster.hosts) {
+    await host.process.stop();
+    await cluster.restartHost(host);
+    await until(async () => (await fetch(`http://${host.httpAddress}/readyz`)).ok);
+  }
+}
+
+/** From the death of a host, through the elections, until the masters know of the loss. */
+async function failover({ hosts, control }: LocalCluster): Promise<void> {
+  await hosts[HOSTS - 1]?.process.kill();
+  await until(async () => (await control.hosts(PATIENT)).some(({ state }) => state === "down"));
+}
+
+/** From the start of a new host, until it is a voter of every shard. */
+async function repair(cluster: LocalCluster, begin: Begin): Promise<void> {
+  const { hosts, control } = cluster;
+  const lost = hosts[HOSTS - 1] ?? assert.fail();
+  await failover(cluster);
+  const live = new Set((await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
+  await begin();
+  await cluster.startHosts(1);
+  const isWhole = ({ state, operationId, replicas }: ManagedShard): boolean =>
+    state === "healthy" && operationId === 0 && replicas.every(({ hostId }) => hostId !== lost.hostId);
+  await until(async () => (await control.shards(PATIENT)).every((one) => !live.has(one.shardId) || isWhole(one)));
+}
