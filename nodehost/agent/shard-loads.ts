@@ -124,11 +124,11 @@ export class ShardLoads {
 
   #sizeOf(replica: MeteredReplica): number {
     const { rsm, snapshotter } = replica;
-    const estimate = (): number | undefined => estimatesOf(replica)?.[ESTIMATE_BYTES]?.();
-    // The child of a split may be split again before the size of its directory has been read.
-    if (rsm.onDisk) return this.#options.sizes.of(replica) || (estimate() ?? 0);
-    // Masters split shards of objects by size. A snapshot may be far behind, and the log grows with one busy object.
-    return estimate() ?? snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
+    // Masters split shards of objects by size. A file may be mostly free, a snapshot may be far behind, and the log
+    // grows with one busy object.
+    const bytes = estimatesOf(replica)?.[ESTIMATE_BYTES]?.();
+    if (bytes !== undefined) return bytes;
+    return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
   }
 }
 
