@@ -36,6 +36,8 @@ export const LIMITS = {
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
   /** Entries are moved only if the oldest segment has not lost any by itself during this time. */
   logRelocatePatienceMs: 2_000,
+  /** Above this number of segments of needed entries, the largest logs are not kept for members that catch up. */
+  logSegmentsPinned: 8,
   /**
    * Maximum number of segments of needed entries. Above it, the replicas with the most entries accept no proposals.
    * Above `logSegmentsLiveMax`, they also accept no entries from leaders on other hosts.
@@ -77,6 +79,8 @@ export const LIMITS = {
   connectionCallBytesMin: 256 * 1024,
   /** HTTP/2 window of gRPC streams and connections. It is renewed when half is used, so half moves per round trip. */
   flowWindowBytes: 8 * 1024 * 1024,
+  /** Drumline's own state machines save a snapshot when the log since the last one is as large as their state, or this. */
+  snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   snapshotStreamsOutMax: 4,
   snapshotStreamsInMax: 4,

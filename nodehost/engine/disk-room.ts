@@ -80,6 +80,7 @@ export class DiskRoom {
   #relieve({ shardId, replicaId }: ReplicaKey): Promise<void> | undefined {
     const replica = this.#replicas.get(shardId);
     if (replica?.working !== true || replica.replicaId !== replicaId) return undefined;
+    replica.snapshotter.unpin("the disk of this host needs the room");
     return replica.snapshotter.relieve(this.isOnReserve).catch((error: unknown) => {
       // Another snapshot is being saved, or nothing was applied yet. The next round finds what is left.
       if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))

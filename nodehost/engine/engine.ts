@@ -223,6 +223,7 @@ export class Engine {
         this.#broken.delete(shardId);
         this.#slowDisk.expect(replica);
         this.drain.started(replica);
+        this.heapRoom.started(replica);
         this.#peers.started(replica, found, isFirst);
         this.#turns.add(replica);
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });

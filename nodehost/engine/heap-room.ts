@@ -4,16 +4,26 @@
  *
  * Invariants:
  * - Only a garbage collection makes a heap full. Estimates decide when to collect, and keep reports current.
+ * - Decoded objects take only the room that nothing else needs. They never make a heap full, in reports either.
+ * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or held up. Only new writes are refused, and new replicas that have no vote yet.
  */
 import type { Gauge, Heap, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { HeapPulse } from "../../shared/raft/pulse.js";
 import type { HostLoad } from "../../shared/types/control.js";
-import { HEAP_BYTES, HEAP_SHARES, type HeapUser, heapText, ONLY_DELETES } from "../../shared/types/heap.js";
+import {
+  type DecodedCache,
+  HEAP_SHARES,
+  type HeapUser,
+  heapText,
+  MEMORY_USE,
+  ONLY_DELETES,
+} from "../../shared/types/heap.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_05 } from "../transport/port.js";
+import { ProcessMemory } from "./process-memory.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
@@ -32,7 +42,17 @@ const GROWTH_SHARE = 1 / 32;
 const WARNING_GAP = 0.05;
 /** Heap of an application's state machine for each byte of its snapshot: without a measurement, and at most. */
 const DENSITY = { assumed: 2, max: 16 };
-const WAYS_OUT = "delete data, raise --max-old-space-size, or add hosts and move replicas to them";
+/** Decoded objects may fill the heap up to this share. Until it is full, they may have the least share in any case. */
+const DECODED = { upTo: 0.6, least: 1 / 32 };
+
+/** The limit that a host is near. */
+type Limit = "heap" | "memory";
+/** A peer does not say which of its limits it has reached. */
+const RAISE = {
+  heap: "raise --max-old-space-size",
+  memory: "give the process more memory",
+  either: "raise --max-old-space-size or its memory",
+};
 
 interface NewReplica {
   readonly replicaId: ReplicaId;
@@ -46,6 +66,10 @@ interface Data {
   readonly bytes: number;
   /** The part of Drumline's own state machines. */
   readonly ownBytes: number;
+  /** The part of `ownBytes` that is gaps in V8's pages. */
+  readonly gapBytes: number;
+  /** Comes on top of `bytes`. */
+  readonly outsideBytes: number;
 }
 
 export interface HeapRoomOptions {
@@ -63,11 +87,13 @@ export class HeapRoom {
   readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
   /** The heap before any replica ran. */
   readonly #baseBytes: number;
+  readonly #memory: ProcessMemory;
+  readonly #caches = new Set<DecodedCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
   /** By host id, and by address. */
   readonly #fullPeers = new Map<Target, { readonly error: OpError; readonly untilMs: TimeMs }>();
   #collections: TimerHandle | undefined;
-  /** The last measurement. */
+  /** The last measurement, with the gaps in pages and without decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
   /** The shares of the applications' state machines in it, and their heap for each byte of their snapshots. */
@@ -76,7 +102,8 @@ export class HeapRoom {
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Set while this heap is full. Tasks that wait ask for it again and again. */
   #refusal: OpError | undefined;
-  #hasWarned = false;
+  readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
+  readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
   #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
   #toldMs: TimeMs = Number.NEGATIVE_INFINITY;
   #wasFullMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -88,6 +115,7 @@ export class HeapRoom {
     this.limitBytes = Math.floor(heap?.limitBytes() ?? 0);
     this.#baseBytes = heap?.usedBytes?.() ?? 0;
     this.#liveBytes = this.#baseBytes;
+    this.#memory = new ProcessMemory(heap);
     this.#gauges = heap && {
       ratio: metrics.gauge("drumline_heap_live_ratio", "Share of the heap that was live after the last collection"),
       full: metrics.gauge("drumline_heap_full", "1 while shards in memory take only deletions, as the heap is full"),
@@ -103,13 +131,20 @@ export class HeapRoom {
     this.#collections?.cancel();
   }
 
+  started(replica: Replica): void {
+    const cache = this.#heap && userOf(replica)?.[MEMORY_USE]?.().cache;
+    if (cache === undefined || this.#caches.has(cache)) return;
+    this.#caches.add(cache);
+    this.#limitCaches(this.#estimate(this.#sum()));
+  }
+
   // Writes.
 
   /** The error for writes that do more than delete, while the heap of any member with data is full. */
   refusal(shardId: ShardId): OpError | undefined {
     if (this.#refusal === undefined && this.#fullPeers.size === 0) return undefined;
     const replica = this.#options.replicas.get(shardId);
-    if (replica === undefined || userOf(replica)?.[HEAP_BYTES] === undefined) return undefined;
+    if (replica === undefined || userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
     if (this.#refusal !== undefined) return this.#refusal;
     const { voters, nonVotings } = replica.raft.membership;
     for (const target of [...voters.values(), ...nonVotings.values()]) {
@@ -131,7 +166,7 @@ export class HeapRoom {
     { isFull, liveBytes, limitBytes }: HeapPulse,
   ): void {
     const untilMs = this.#options.ports.env.now() + PEER_FULL_MS;
-    const error = refusalBy(`the host at ${raftAddress}`, liveBytes, limitBytes);
+    const error = refusalBy(`the host at ${raftAddress}`, heapText(liveBytes, limitBytes), RAISE.either);
     for (const target of [hostId, raftAddress]) {
       if (isFull) this.#fullPeers.set(target, { error, untilMs });
       else this.#fullPeers.delete(target);
@@ -159,15 +194,22 @@ export class HeapRoom {
   }
 
   /** Returns true if a replica was given up. The heap is then emptier than its measurement says. */
-  #giveUpNewest(isFull: boolean): boolean {
+  #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
-    for (const [shardId, { replicaId, liveBytesBefore, start }] of [...this.#newReplicas].reverse()) {
-      const replica = this.#options.replicas.get(shardId);
+    return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
       // A restore may fill the heap as far as it was filled when the backup was made.
-      if (!isExhausted && (!isFull || replica === undefined)) continue;
-      if (this.#liveBytes - liveBytesBefore < GROWTH_SHARE * this.limitBytes) continue;
-      const what = `a copy of shard ${shardId} does not fit (${heapText(this.#liveBytes, this.limitBytes)})`;
-      const error = new OpError("DL_ERR_HEAP_FULL", `${what}: raise --max-old-space-size, or add a host`);
+      if (!isExhausted && (!isFull || replica === undefined)) return false;
+      return this.#liveBytes - liveBytesBefore >= GROWTH_SHARE * this.limitBytes;
+    });
+  }
+
+  #giveUpNewest(limit: Limit, isToBlame: (replica: Replica | undefined, expected: NewReplica) => boolean): boolean {
+    for (const [shardId, expected] of [...this.#newReplicas].reverse()) {
+      const { replicaId, start } = expected;
+      const replica = this.#options.replicas.get(shardId);
+      if (!isToBlame(replica, expected)) continue;
+      const what = `a copy of shard ${shardId} does not fit (${heapText(...this.#figuresOf(limit))})`;
+      const error = new OpError("DL_ERR_HEAP_FULL", `${what}: ${RAISE[limit]}, or add a host`);
       this.#options.ports.env.logger.warn({ shardId, replicaId, error: error.message }, "a new replica is given up");
       this.#newReplicas.delete(shardId);
       if (replica === undefined) start.abort(error);
@@ -215,6 +257,9 @@ export class HeapRoom {
     if (this.#refusal !== undefined) this.#wasFullMs = nowMs;
     // Pulses may be lost, so the end is repeated as well.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
+    if (this.#heap === undefined) return;
+    this.#tidyCaches();
+    this.#checkMemory();
     if (!this.#needsCollection(nowMs)) return;
     this.#collectedMs = nowMs;
     this.#heap?.collect?.();
@@ -222,44 +267,102 @@ export class HeapRoom {
 
   /** V8 collects only when half of the remaining room is used, and never while a process that refuses stays idle. */
   #needsCollection(nowMs: TimeMs): boolean {
-    const isFull = this.#refusal !== undefined;
+    const isFull = this.#isFull.heap;
     const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
-    if (pauses < 1 || (!isFull && (this.#heap?.usedBytes?.() ?? 0) < HEAP_SHARES.full * this.limitBytes)) return false;
+    if (pauses < 1 || (!isFull && this.#pageBytes() < HEAP_SHARES.full * this.limitBytes)) return false;
     const data = this.#sum();
-    return this.#isFull(this.#estimate(data), data) !== isFull || (isFull && pauses >= IDLE_PAUSES);
+    return this.#fills(this.#estimate(data), data) !== isFull || (isFull && pauses >= IDLE_PAUSES);
   }
 
-  #onCollected(liveBytes: number): void {
-    const { logger, now } = this.#options.ports.env;
+  #onCollected(usedBytes: number): void {
+    const cacheBytes = this.#cacheBytes();
     this.#forgetMembers();
-    this.#shareOut(liveBytes);
+    this.#shareOut(usedBytes - cacheBytes);
     const data = this.#sum();
-    const share = liveBytes / this.limitBytes;
-    const fields = { heap: heapText(liveBytes, this.limitBytes) };
-    this.#liveBytes = liveBytes;
+    // Values of several sizes fill each other's gaps, which the pages show.
+    const takenBytes = Math.max(usedBytes, Math.min(usedBytes + data.gapBytes, this.#pageBytes()));
+    this.#liveBytes = Math.max(takenBytes - cacheBytes, Math.min(takenBytes, this.#baseBytes + data.ownBytes));
     this.#dataBytes = data.bytes;
-    this.#collectedMs = now();
-    this.#gauges?.ratio.set(share);
-    if (share >= HEAP_SHARES.nearlyFull && !this.#hasWarned)
-      logger.warn(fields, `the heap is nearly full: ${WAYS_OUT}`);
-    this.#hasWarned = share >= HEAP_SHARES.nearlyFull - (this.#hasWarned ? WARNING_GAP : 0);
-    const isFull = this.#isFull(liveBytes, data);
-    if (this.#giveUpNewest(isFull) || isFull === (this.#refusal !== undefined)) return;
-    this.#refusal = isFull ? refusalBy("this host", liveBytes, this.limitBytes) : undefined;
-    this.#gauges?.full.set(Number(isFull));
-    if (isFull) logger.warn({ ...fields, code: "DL_ERR_HEAP_FULL" }, "the heap is full: shards in memory only delete");
-    else logger.info(fields, "the heap has room again: writes resume");
+    this.#collectedMs = this.#options.ports.env.now();
+    this.#gauges?.ratio.set(this.#liveBytes / this.limitBytes);
+    this.#limitCaches(this.#liveBytes);
+    this.#warn("heap");
+    const isFull = this.#fills(this.#liveBytes, data);
+    if (!this.#giveUpForHeap(isFull)) this.#setFull("heap", isFull);
+  }
+
+  #checkMemory(): void {
+    const memory = this.#memory;
+    memory.measure(() => this.#sum().outsideBytes);
+    this.#warn("memory");
+    const isFull = memory.share >= HEAP_SHARES.full;
+    const isLarge = (replica: Replica | undefined): boolean =>
+      ((replica && userOf(replica)?.[MEMORY_USE]?.().outsideBytes) ?? 0) >= GROWTH_SHARE * memory.limitBytes;
+    if (isFull) this.#forgetMembers();
+    if (!isFull || !this.#giveUpNewest("memory", isLarge)) this.#setFull("memory", isFull);
+  }
+
+  #figuresOf(limit: Limit): [usedBytes: number, limitBytes: number] {
+    return limit === "heap" ? [this.#liveBytes, this.limitBytes] : [this.#memory.usedBytes, this.#memory.limitBytes];
+  }
+
+  #warn(limit: Limit): void {
+    const [usedBytes, limitBytes] = this.#figuresOf(limit);
+    const hasWarned = this.#hasWarned[limit];
+    this.#hasWarned[limit] = usedBytes >= (HEAP_SHARES.nearlyFull - (hasWarned ? WARNING_GAP : 0)) * limitBytes;
+    if (hasWarned || !this.#hasWarned[limit]) return;
+    const fields = { [limit]: heapText(usedBytes, limitBytes) };
+    this.#options.ports.env.logger.warn(fields, `the ${limit} is nearly full: ${waysOut(RAISE[limit])}`);
+  }
+
+  #setFull(limit: Limit, isFull: boolean): void {
+    if (isFull === this.#isFull[limit]) return;
+    const { logger } = this.#options.ports.env;
+    const fields = { [limit]: heapText(...this.#figuresOf(limit)) };
+    this.#isFull[limit] = isFull;
+    const reached = this.#reached;
+    this.#refusal = reached && refusalBy("this host", heapText(...this.#figuresOf(reached)), RAISE[reached]);
+    this.#gauges?.full.set(Number(reached !== undefined));
+    if (isFull)
+      logger.warn({ ...fields, code: "DL_ERR_HEAP_FULL" }, `the ${limit} is full: shards in memory only delete`);
+    else if (reached === undefined) logger.info(fields, `the ${limit} has room again: writes resume`);
     this.#tell();
   }
 
-  #isFull(liveBytes: number, { ownBytes }: Data): boolean {
+  get #reached(): Limit | undefined {
+    return this.#isFull.heap ? "heap" : this.#isFull.memory ? "memory" : undefined;
+  }
+
+  #fills(liveBytes: number, { ownBytes }: Data): boolean {
     return liveBytes >= HEAP_SHARES.full * this.limitBytes && ownBytes >= HEAP_SHARES.data * this.limitBytes;
   }
 
   /** The last measurement, with what the shards have gained or lost since. */
   #estimate(data: Data): number {
     const bytes = this.#liveBytes + data.bytes - this.#dataBytes;
-    return Math.round(Math.max(0, Math.min(bytes, this.#heap?.usedBytes?.() ?? bytes)));
+    const usedBytes = this.#heap?.usedBytes?.() ?? bytes;
+    return Math.round(Math.max(0, Math.min(bytes, usedBytes + data.gapBytes)));
+  }
+
+  #pageBytes(): number {
+    return this.#heap?.pageBytes?.() ?? this.#heap?.usedBytes?.() ?? 0;
+  }
+
+  #cacheBytes(): number {
+    return [...this.#caches].reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  #limitCaches(liveBytes: number): void {
+    const free = (share: number): number => share * this.limitBytes - liveBytes;
+    const bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
+    for (const cache of this.#caches) cache.bytesMax = bytes / this.#caches.size;
+  }
+
+  /** A copy or an import may need the room of decoded objects before V8 collects again. */
+  #tidyCaches(): void {
+    const areLarge = this.#cacheBytes() > DECODED.least * this.limitBytes;
+    if (areLarge && this.#pageBytes() > DECODED.upTo * this.limitBytes) this.#limitCaches(this.#estimate(this.#sum()));
+    for (const cache of this.#caches) cache.tidy();
   }
 
   /** Divides what is neither the runtime's nor Drumline's among the applications' state machines, by their sizes. */
@@ -267,7 +370,8 @@ export class HeapRoom {
     const opaque = [...this.#options.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
     const size = opaque.reduce((sum, replica) => sum + snapshotSizeOf(replica), 0);
     if (size === 0) return;
-    this.#density = Math.min(DENSITY.max, Math.max(0, liveBytes - this.#baseBytes - this.#sum().ownBytes) / size);
+    const { ownBytes, gapBytes } = this.#sum();
+    this.#density = Math.min(DENSITY.max, Math.max(0, liveBytes - this.#baseBytes - ownBytes + gapBytes) / size);
     for (const replica of opaque) {
       if (!this.#newReplicas.has(replica.shardId))
         this.#opaqueBytes.set(replica, this.#density * snapshotSizeOf(replica));
@@ -279,11 +383,18 @@ export class HeapRoom {
   }
 
   #sum(): Data {
-    const sum = { bytes: 0, ownBytes: 0 };
+    const sum = { bytes: 0, ownBytes: 0, gapBytes: 0, outsideBytes: 0 };
     for (const replica of this.#options.replicas.values()) {
-      const ownBytes = ownBytesOf(replica);
-      sum.ownBytes += ownBytes ?? 0;
-      sum.bytes += ownBytes ?? this.#opaqueBytesOf(replica);
+      const user = userOf(replica);
+      const use = user?.[MEMORY_USE]?.();
+      if (use === undefined) {
+        if (user !== undefined) sum.bytes += this.#opaqueBytesOf(replica);
+        continue;
+      }
+      sum.bytes += use.heapBytes + use.gapBytes;
+      sum.ownBytes += use.heapBytes + use.gapBytes;
+      sum.gapBytes += use.gapBytes;
+      sum.outsideBytes += use.outsideBytes;
     }
     return sum;
   }
@@ -291,13 +402,9 @@ export class HeapRoom {
   /** Hosts before 0.5 would close the connection on this pulse, so they are not told. */
   #tell(): void {
     const { transport, env } = this.#options.ports;
+    const [liveBytes, limitBytes] = this.#figuresOf(this.#reached ?? "heap");
     const isFull = this.#refusal !== undefined;
-    const pulse: HeapPulse = {
-      kind: "heap",
-      isFull,
-      liveBytes: Math.round(this.#liveBytes),
-      limitBytes: this.limitBytes,
-    };
+    const pulse: HeapPulse = { kind: "heap", isFull, liveBytes: Math.round(liveBytes), limitBytes };
     const targets = new Set<Target>();
     for (const { raft, replicaId } of this.#options.replicas.values()) {
       for (const [id, target] of membersOf(raft.membership)) if (id !== replicaId) targets.add(target);
@@ -321,8 +428,9 @@ function userOf({ rsm: { machine, onDisk } }: Replica): HeapUser | undefined {
 /** Undefined for a state machine of an application in this heap, which gives no estimate. */
 function ownBytesOf(replica: Replica): number | undefined {
   const user = userOf(replica);
-  const bytes = user === undefined ? 0 : user[HEAP_BYTES]?.();
-  return bytes && Math.round(bytes);
+  if (user === undefined) return 0;
+  const use = user[MEMORY_USE]?.();
+  return use && use.heapBytes + use.gapBytes;
 }
 
 /** Before the first snapshot, the size of the log. */
@@ -330,7 +438,11 @@ function snapshotSizeOf({ snapshotter, rsm }: Replica): number {
   return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
 }
 
-function refusalBy(host: string, liveBytes: number, limitBytes: number): OpError {
-  const what = `${host} uses ${heapText(liveBytes, limitBytes)}, so its shards in memory take only deletions`;
-  return new OpError("DL_ERR_HEAP_FULL", `${what}: ${WAYS_OUT}`);
+function waysOut(raise: string): string {
+  return `delete data, ${raise}, or add hosts and move replicas to them`;
+}
+
+function refusalBy(host: string, use: string, raise: string): OpError {
+  const what = `${host} uses ${use}, so its shards in memory take only deletions`;
+  return new OpError("DL_ERR_HEAP_FULL", `${what}: ${waysOut(raise)}`);
 }

@@ -89,7 +89,9 @@ export class LogPressure {
   }
 
   #share(use: LogUse | undefined): void {
-    const heavy = this.#above(use, LIMITS.logSegmentsLive);
+    const large = this.#above(use, LIMITS.logSegmentsPinned);
+    for (const { snapshotter } of large) snapshotter.unpin("the log of this host is nearly full");
+    const heavy = large.size === 0 ? large : this.#above(use, LIMITS.logSegmentsLive);
     const overfull = heavy.size === 0 ? heavy : this.#above(use, LIMITS.logSegmentsLiveMax);
     this.#overfull = new Set([...overfull].map(({ shardId }) => shardId));
     const before = this.#heavy;

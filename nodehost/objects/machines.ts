@@ -1,4 +1,5 @@
 /** The state machines of an `objectApp`. */
+import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
 import { oneAtATime } from "./disk-port.js";
@@ -16,10 +17,12 @@ export function machinesOf(
   { giveWay, cacheBytes }: { readonly giveWay: () => Promise<void>; readonly cacheBytes: number },
 ): Machines {
   const cache = new SlotCache(cacheBytes);
+  // The host sets its budget, by the room in the heap.
+  const decoded = new SlotCache(LIMITS.objectCacheBytes);
   // Files that were copied at the same time would need room for all their copies.
   const inTurn = oneAtATime();
   return {
-    inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { giveWay }),
+    inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { giveWay, cache: decoded }),
     async onDisk(replicaId, directory) {
       // Loaded here because only shards on disk need it.
       const { DiskObjectMachine } = await import("./state/disk-machine.js");

@@ -39,7 +39,7 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
-/** Empty for the restore at a replica's start, which is urgent, and neither retried nor throttled. */
+/** Empty for the restore at a replica's start, which is neither retried nor throttled. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
 /** The process lacks descriptors or memory. That says nothing about the data of a machine. */
@@ -425,7 +425,8 @@ export class Rsm implements ReplicaStateMachine {
     const stored = store.load(meta, onSessions);
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
-    const source = new GuardedSource(background?.inPieces(blocks, pieceBytes, pace === undefined) ?? blocks);
+    // Urgent, because the shard lacks this replica until the end.
+    const source = new GuardedSource(background?.inPieces(blocks, pieceBytes, true) ?? blocks);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);

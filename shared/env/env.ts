@@ -149,6 +149,15 @@ export interface Heap {
   onCollected(call: (liveBytes: number) => void): TimerHandle;
   /** The present size, with the garbage. Cheap to call. */
   usedBytes?(): number;
+  /** The present size of its pages, with their gaps. Cheap to call. */
+  pageBytes?(): number;
+  /** The memory of the whole process. */
+  readonly process?: {
+    /** The memory of its container, or else of the machine. */
+    limitBytes(): number;
+    /** Near the limit it leaves out mapped files, which the kernel can drop. Cheap to call. */
+    residentBytes(): number;
+  };
   /** Begins a full garbage collection, and returns before it ends. */
   collect?(): void;
 }

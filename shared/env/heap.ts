@@ -1,4 +1,6 @@
 /** Measures the heap of this process, for budgets that must refuse work before V8 ends the process. */
+import { readFileSync } from "node:fs";
+import { totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
 import { measureMemory } from "node:vm";
 import { resourceLimits } from "node:worker_threads";
@@ -26,9 +28,44 @@ export function oldGenerationBytes(wholeBytes: number, flags: string): number {
   return isResized ? leastBytes : Math.max(leastBytes, OLD_SHARE * wholeBytes);
 }
 
-function usedBytes(): number {
+function oldSpacesBytes(field: "space_used_size" | "space_size"): number {
   const old = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith("new_"));
-  return old.reduce((sum, space) => sum + space.space_used_size, 0);
+  return old.reduce((sum, space) => sum + space[field], 0);
+}
+
+const usedBytes = (): number => oldSpacesBytes("space_used_size");
+
+/** Without a limit, Node gives 0, undefined or a huge number, depending on its version. */
+export function memoryLimitBytes(): number {
+  return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
+}
+
+/** Only Linux tells which part is not mapped files. */
+function anonymousBytes(): number | undefined {
+  try {
+    const kib = /^RssAnon:\s*(\d+)/m.exec(readFileSync("/proc/self/status", "latin1"))?.[1];
+    return kib === undefined ? undefined : 1024 * Number(kib);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Reading the limit takes several system calls, so it is done once. */
+function processMemory(): NonNullable<Heap["process"]> {
+  let known: number | undefined;
+  const limitBytes = (): number => (known ??= memoryLimitBytes());
+  return {
+    limitBytes,
+    residentBytes() {
+      try {
+        const bytes = process.memoryUsage.rss();
+        return bytes < limitBytes() / 2 ? bytes : (anonymousBytes() ?? bytes);
+      } catch {
+        // The process has no file descriptor left.
+        return 0;
+      }
+    },
+  };
 }
 
 export const realHeap: Heap = {
@@ -39,6 +76,10 @@ export const realHeap: Heap = {
     ),
 
   usedBytes,
+
+  pageBytes: () => oldSpacesBytes("space_size"),
+
+  process: processMemory(),
 
   /** The only public way to a collection that needs no flag of V8, and marks in slices instead of stopping the process. */
   collect() {

@@ -3,5 +3,5 @@ export { commitLmdb, LmdbWriter } from "./commit.js";
 export { isSystemFailure, openLmdb } from "./open.js";
 export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";
-export { isMostlyFree, type LmdbRewrite, pagesOf } from "./rewrite.js";
+export { isMostlyFree, type LmdbRewrite, pagesOf, usedBytesOf } from "./rewrite.js";
 export { walkLmdb } from "./walk.js";

@@ -60,13 +60,25 @@ export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: n
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
 }
 
-export function isMostlyFree(db: Db, fileBytes: number): boolean {
+/** The size of the data. The file can be far larger, as after a slow backup. */
+export function usedBytesOf(db: Db): number {
+  return soundPagesOf(db)?.usedBytes ?? 0;
+}
+
+/** Without `fileBytes`, the size of its pages counts. */
+export function isMostlyFree(db: Db, fileBytes?: number): boolean {
+  const pages = soundPagesOf(db);
+  if (pages === undefined) return false;
+  const bytes = fileBytes ?? pages.bytes;
+  return pages.usedBytes < bytes / 2 && bytes - pages.usedBytes >= GAIN_BYTES_MIN;
+}
+
+function soundPagesOf(db: Db): ReturnType<typeof pagesOf> | undefined {
   try {
-    const { usedBytes } = pagesOf(db);
-    return usedBytes < fileBytes / 2 && fileBytes - usedBytes >= GAIN_BYTES_MIN;
+    return pagesOf(db);
   } catch {
-    // The file is damaged, which its first read reports.
-    return false;
+    // The file is damaged, which its next read reports.
+    return undefined;
   }
 }
 

@@ -12,6 +12,7 @@
  * as an object, and a hole as undefined. Version 0.3 cannot read dates. They have no other form, so that such a reader
  * gets an error and never a wrong value, and they are refused for the log of a shard below feature level 4.
  */
+import { isAscii } from "node:buffer";
 import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
@@ -65,6 +66,9 @@ const SHORT_COPY = 32;
 /** First size of a buffer. Most arguments are small, and small buffers come from a pool that must last. */
 const FIRST_BYTES = 256;
 const SMALL_BYTES = 64;
+
+/** In V8: of a string, of an object or array, and of each of its parts. */
+const LEAST_HEAP = { header: 16, container: 24, part: 8 };
 
 /** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
@@ -145,6 +149,16 @@ export function readTree(reader: ValueReader): Tree {
   const value = reader.value();
   if (isPlain(value) || Array.isArray(value)) return value;
   throw new MalformedError("a state is not a plain object or an array");
+}
+
+/** Like `readTree`, but makes no state. Returns what `skipValue` does. */
+export function skipTree(reader: ValueReader): number {
+  const start = reader.offset;
+  const tag = reader.u8();
+  if (tag !== Tag.Object && tag !== Tag.Dictionary && tag !== Tag.Array)
+    throw new MalformedError("a state is not a plain object or an array");
+  reader.seek(start);
+  return reader.skipValue();
 }
 
 export class ValueWriter {
@@ -609,23 +623,44 @@ export class ValueReader {
     return this.#take(this.varint());
   }
 
-  /** Passes over a value without making it. It checks only as much as it needs to find the end. */
-  skipValue(depth = 0): void {
+  /**
+   * Passes over a value without making it, and refuses what `value` refuses. Returns the bytes that the value would take
+   * of the heap at least.
+   */
+  skipValue(depth = 0): number {
     const tag = this.u8();
-    if (tag <= Tag.True || tag === Tag.Hole) return;
-    if (tag === Tag.Number) this.#take(8);
-    else if (tag <= Tag.NegativeInteger) this.varint();
-    else if (tag <= Tag.NegativeBigInt) this.skipBlob();
-    else if (depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
-    else if (tag === Tag.Date) this.skipValue(depth + 1);
-    else if (tag > Tag.Dictionary) throw new MalformedError(`tag ${tag} of a value is unknown`);
+    if (tag === Tag.Text) return LEAST_HEAP.header + this.#skipText();
+    if (tag === Tag.Text16) return LEAST_HEAP.header + this.blob().length;
+    if (tag >= Tag.Array && tag <= Tag.Dictionary) return this.#skipContainer(tag, depth);
+    if (tag === Tag.Bytes) this.skipBlob();
     else {
-      for (let left = this.count(); left > 0; left--) {
-        if (tag === Tag.Object || tag === Tag.Dictionary) this.skipBlob();
-        else if (tag === Tag.Map) this.skipValue(depth + 1);
-        this.skipValue(depth + 1);
-      }
+      // The other values are small, or rare.
+      this.#at -= 1;
+      this.value();
     }
+    return 0;
+  }
+
+  /** A character of several bytes in UTF-8 may take half as many in the heap. */
+  #skipText(): number {
+    const start = this.skipBlob();
+    const length = this.#at - start;
+    return length > 2 * LEAST_HEAP.header && isAscii(this.#bytes.subarray(start, this.#at)) ? length : length >> 1;
+  }
+
+  #skipContainer(tag: number, depth: number): number {
+    if (depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
+    const isRecord = tag === Tag.Object || tag === Tag.Dictionary;
+    const count = this.count();
+    let bytes = LEAST_HEAP.container + LEAST_HEAP.part * count;
+    for (let left = count; left > 0; left--) {
+      if (isRecord && this.skips("__proto__")) throw new MalformedError("a value has the key __proto__");
+      if (isRecord) this.skipBlob();
+      else if (tag === Tag.Map) bytes += this.skipValue(depth + 1);
+      if (tag === Tag.Array && this.#bytes[this.#at] === Tag.Hole) this.#at += 1;
+      else bytes += this.skipValue(depth + 1);
+    }
+    return bytes;
   }
 
   #number(): number {

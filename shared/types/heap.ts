@@ -17,15 +17,47 @@ export const HEAP_SHARES = {
   data: 0.2,
 } as const;
 
-/** The method of a state machine of Drumline that estimates the heap that its data takes. It must be cheap. */
-export const HEAP_BYTES = Symbol.for("drumline.heapBytes");
+/** The part of a page of V8's old generation that holds objects, and the largest object that shares a page. */
+const PAGE = { bytes: 257_500, objectBytes: 128 * 1024 };
+/** Smaller objects leave gaps of less than 2 % of a page. */
+const GAPLESS_BYTES = 4 * 1024;
+
+export interface MemoryUse {
+  readonly heapBytes: number;
+  /** Space in V8's pages that its objects leave unusable. V8 limits its pages, not the bytes that are used in them. */
+  readonly gapBytes: number;
+  /** The content of Uint8Arrays, which counts only for the memory of the process. */
+  readonly outsideBytes: number;
+}
+
+/** Decoded objects, which their machines can give up. The machines of one app share it. */
+export interface DecodedCache {
+  readonly bytes: number;
+  bytesMax: number;
+  /** To be called ten times a second. */
+  tidy(): void;
+}
+
+/** What the data of a state machine needs. Its cache comes on top of that. */
+export interface MachineMemory extends MemoryUse {
+  readonly cache?: DecodedCache;
+}
+
+/** The share of a string or array of this size in the rest of a page that is filled with such objects. */
+export function pageGapOf(bytes: number): number {
+  if (bytes <= GAPLESS_BYTES || bytes > PAGE.objectBytes) return 0;
+  return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
+}
+
+/** The method of a state machine of Drumline that estimates the memory of its data. It must be cheap. */
+export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 
 /** The method of a state machine of Drumline that tells whether a command may be proposed while a heap is full. */
 export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 
 /** What the engine may ask a state machine in memory. The machines of applications have neither method. */
 export interface HeapUser {
-  [HEAP_BYTES]?(): number;
+  [MEMORY_USE]?(): MachineMemory;
   [ONLY_DELETES]?(command: Uint8Array): boolean;
 }
 

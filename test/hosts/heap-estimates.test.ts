@@ -5,7 +5,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { KvMachine } from "../../nodehost/apps/kv/kv.js";
 import { collection, defineObject } from "../../nodehost/objects.js";
-import { HEAP_BYTES } from "../../shared/types/heap.js";
+import { type MachineMemory, MEMORY_USE } from "../../shared/types/heap.js";
 import { ObjectShards } from "../kit/object-shards.js";
 import { kvPut } from "./sim-cluster.js";
 
@@ -15,6 +15,10 @@ const collect: () => void = runInNewContext("gc");
 function liveBytes(): number {
   collect();
   return getHeapStatistics().used_heap_size;
+}
+
+function heapOf({ heapBytes, cache }: MachineMemory): number {
+  return heapBytes + (cache?.bytes ?? 0);
 }
 
 /** Keeps the machines alive. V8 may keep an unused one for a while, and then free it during the next measurement. */
@@ -37,7 +41,7 @@ for (const [count, chars] of [
   test(`kv with values of ${chars} bytes`, () => {
     const machine = new KvMachine();
     return compare(
-      () => machine[HEAP_BYTES](),
+      () => heapOf(machine[MEMORY_USE]()),
       (round) => {
         for (let i = 0; i < count; i++)
           machine.update([{ index: i + 1, cmd: kvPut(`user-${round}-${i}`, "x".repeat(chars)) }]);
@@ -68,16 +72,19 @@ for (const [what, objects, name, ...args] of [
   ["short rows", 60, "append", 1_000, 4],
   ["long rows", 30, "append", 150, 1_000],
 ] as const) {
-  test(what, () => {
-    const shards = new ObjectShards([Thing]);
-    return compare(
-      () => shards.machine()[HEAP_BYTES](),
-      async (round) => {
-        for (let from = 0; from < objects; from += 200) {
-          const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${round}-${from + i}`);
-          await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args]))));
-        }
-      },
-    );
-  });
+  for (const isDecoded of [true, false])
+    test(`${what}, ${isDecoded ? "decoded" : "at rest"}`, () => {
+      const shards = new ObjectShards([Thing]);
+      const { cache } = shards.machine()[MEMORY_USE]();
+      if (cache !== undefined && !isDecoded) cache.bytesMax = 0;
+      return compare(
+        () => heapOf(shards.machine()[MEMORY_USE]()),
+        async (round) => {
+          for (let from = 0; from < objects; from += 200) {
+            const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${round}-${from + i}`);
+            await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args]))));
+          }
+        },
+      );
+    });
 }

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKvCommand, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import type { KvMachine } from "../../nodehost/apps/kv/kv.js";
 import { type App, noOpSession } from "../../nodehost/index.js";
 import { pause, silentLogger } from "../../shared/env/env.js";
+import { type MachineMemory, MEMORY_USE } from "../../shared/types/heap.js";
 import { kvPut, SHARD, SimCluster } from "./sim-cluster.js";
 import { SimHeap } from "./sim-heap.js";
 
@@ -12,7 +14,7 @@ const VALUE = "x".repeat(5 * KB);
 const FULL = { code: "DL_ERR_HEAP_FULL", outcome: "rejected" };
 
 /** A kv shard on the first three hosts. A tenth of each heap is not data. */
-async function open(limitsKb: readonly number[], wrap = (app: App): App => app) {
+async function open(limitsKb: readonly number[], wrap = (app: App, _heap: SimHeap): App => app) {
   const heaps: SimHeap[] = [];
   const warnings = limitsKb.map((): string[] => []);
   const cluster: SimCluster = await SimCluster.open({
@@ -25,7 +27,7 @@ async function open(limitsKb: readonly number[], wrap = (app: App): App => app) 
       const limitBytes = KB * (limitsKb[machine.number] ?? 0);
       const heap = new SimHeap(timers, limitBytes, limitBytes / 10);
       heaps[machine.number] = heap;
-      machine.app = wrap(heap.holding(kvApp()));
+      machine.app = wrap(heap.holding(kvApp()), heap);
       return heap;
     },
   });
@@ -90,6 +92,74 @@ test("a heap that the application has filled stops no shard, and is not collecte
   assert.ok(shareOf(0) > 0.9);
   assert.equal(heap(0).requested, 0);
   assert.equal(warnings[0]?.filter((text) => /heap/.test(text)).length, 1);
+});
+
+/** Its machines report this in the place of what their pairs take of the heap. */
+function reporting(app: App, use: (pairBytes: number) => Partial<MachineMemory>): App {
+  if (app.kind !== "concurrent") assert.fail();
+  const create: typeof app.create = (shardId, id) => {
+    const machine = app.create(shardId, id) as KvMachine;
+    const own = machine[MEMORY_USE].bind(machine);
+    return Object.assign(machine, { [MEMORY_USE]: () => ({ ...own(), ...use(own().heapBytes) }) });
+  };
+  return { ...app, create };
+}
+
+test("gaps count as far as the pages of the heap have them", async () => {
+  for (const [pagesToUsed, refusedAt] of [
+    [1.5, 0.6],
+    [1, 0.85],
+  ] as const) {
+    const { fill, shareOf } = await open([1_000, 9_000, 9_000], (app, heap) => {
+      Object.assign(heap, { pageBytes: () => pagesToUsed * heap.usedBytes() });
+      return reporting(app, (bytes) => ({ gapBytes: bytes / 2 }));
+    });
+    await assert.rejects(fill(200), FULL);
+    assert.ok(Math.abs(shareOf(0) - refusedAt) < 0.04, `${shareOf(0)}`);
+  }
+});
+
+test("decoded objects give their room to the data, and are missing in reports", async () => {
+  const caches: { bytes: number; bytesMax: number; tidy(): void }[] = [];
+  const { cluster, world, heap, fill, shareOf } = await open([1_000, 9_000, 9_000], (app, heap) => {
+    const cache = { bytes: 0, bytesMax: 0, tidy };
+    function tidy(): void {
+      heap.otherBytes += cache.bytesMax - cache.bytes;
+      cache.bytes = cache.bytesMax;
+    }
+    caches.push(cache);
+    return reporting(app, () => ({ cache }));
+  });
+  await world.run(1_000);
+  assert.equal(caches[0]?.bytes, 500 * KB);
+  await fill(60);
+  assert.ok(shareOf(0) < 0.65, `${shareOf(0)}`);
+  const { heapLiveBytes = 0 } = cluster.host(0).heapRoom.use();
+  assert.ok(Math.abs(heapLiveBytes - 100 * KB - heap(0).bytesOf(SHARD)) < 30 * KB, `${heapLiveBytes}`);
+  await assert.rejects(fill(200), FULL);
+  await world.run(200);
+  assert.deepEqual([caches[0]?.bytes, shareOf(0) >= 0.85], [0, true]);
+});
+
+test("bytes outside of the heap are refused near the memory of the process, although deletions do not lower it", async () => {
+  const { world, warnings, add, fill, remove } = await open([9_000, 9_000, 9_000], (app, heap) => {
+    let residentBytes = 0;
+    heap.process = { limitBytes: () => 1_000 * KB, residentBytes: () => residentBytes };
+    return reporting(app, (bytes) => {
+      residentBytes = Math.max(residentBytes, 300 * KB + bytes);
+      return { heapBytes: 0, outsideBytes: bytes };
+    });
+  });
+  await fill(100);
+  await assert.rejects(fill(15), { ...FULL, message: /delete data, give the process more memory/ });
+  assert.deepEqual(
+    warnings[0]?.filter((text) => /memory/.test(text)).map((text) => text.split(":")[0]),
+    ["the memory is nearly full", "the memory is full"],
+  );
+  for (let i = 0; i < 10; i++) await remove(`key-${i}`);
+  await world.run(500);
+  await add();
+  await assert.rejects(fill(15), FULL);
 });
 
 /** Hides the machine's estimate from the host, but not from the simulated heap. */

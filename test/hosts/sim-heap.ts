@@ -1,7 +1,7 @@
 /** The heap of a simulated process: what its kv machines hold, and what a test adds. */
 import type { App } from "../../nodehost/rsm/index.js";
 import type { Env, Heap } from "../../shared/env/env.js";
-import { HEAP_BYTES, type HeapUser } from "../../shared/types/heap.js";
+import { type HeapUser, MEMORY_USE } from "../../shared/types/heap.js";
 
 /** The machines take this much more than they estimate. */
 const ESTIMATE_ERROR = 1.08;
@@ -13,6 +13,8 @@ export class SimHeap implements Heap {
   otherBytes: number;
   /** Number of collections that the host has asked for. */
   requested = 0;
+  /** Set it before the host opens. */
+  process?: NonNullable<Heap["process"]>;
   readonly #limitBytes: number;
   readonly #timers: Env["timers"];
   readonly #machines = new Map<HeapUser, number>();
@@ -48,7 +50,7 @@ export class SimHeap implements Heap {
   /** What the replica of this shard takes; 0 if there is none. */
   bytesOf(shardId: number): number {
     const machines = [...this.#machines].filter(([, id]) => id === shardId);
-    return machines.reduce((sum, [machine]) => sum + ESTIMATE_ERROR * (machine[HEAP_BYTES]?.() ?? 0), 0);
+    return machines.reduce((sum, [machine]) => sum + ESTIMATE_ERROR * (machine[MEMORY_USE]?.().heapBytes ?? 0), 0);
   }
 
   get liveBytes(): number {

@@ -7,14 +7,13 @@ import { type App, isOpError, type NodeHost, OpError } from "../../nodehost/inde
 import { envOf } from "../../nodehost/objects/host.js";
 import type { ObjectPeers } from "../../nodehost/objects/run/replica-port.js";
 import { DiskObjectMachine } from "../../nodehost/objects/state/disk-machine.js";
-import { ShardMachine } from "../../nodehost/objects/state/machine.js";
+import { ObjectMachine, ShardMachine } from "../../nodehost/objects/state/machine.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
 import {
   encodeValue,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectDefinition,
-  objectApp,
   objectCalls,
 } from "../../nodehost/objects.js";
 import { defined } from "../../shared/assert.js";
@@ -40,6 +39,8 @@ const RTT_MS = 20;
 const HANDOVER_MS = 1_000;
 /** Room for a few objects, so that most are read from the disk again. */
 const CACHE_BYTES = 8_000;
+/** The budgets of decoded objects in memory, by host. Replicas must agree whether they decode always, often or once. */
+const DECODED_BYTES = [0, CACHE_BYTES, 64 * 1024 * 1024];
 
 export interface SimObjectsOptions {
   /** Default "memory". */
@@ -248,8 +249,13 @@ export class SimObjects {
 
   #appOf(types: ObjectDefinition[], number: number, env: Env): App {
     const giveWay = async (): Promise<void> => {};
-    if (this.#options.storage !== "disk") return objectApp("objects", types, { giveWay });
     const definitions = new Map(types.map((type) => [type.name, type]));
+    if (this.#options.storage !== "disk") {
+      const cache = new SlotCache(DECODED_BYTES[number % DECODED_BYTES.length] ?? 0);
+      const create = async (_: number, replicaId: number) =>
+        new ObjectMachine(replicaId, definitions, { giveWay, cache });
+      return { name: "objects", kind: "concurrent", create };
+    }
     const openLmdb = defined(this.#lmdbs[number], "the disk of a host").openerOf(env);
     const options = { giveWay, cache: new SlotCache(CACHE_BYTES), openLmdb };
     return {

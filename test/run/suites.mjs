@@ -46,7 +46,6 @@ const QUICK = [
   "test/golden/",
   "test/hosts/seeds.test.ts",
   "test/sim/regress.test.ts",
-  "test/system-sim/smoke-1.test.ts",
   "test/tidy/docs.test.ts",
   "test/tidy/errors.test.ts",
   "test/tidy/tidy.test.ts",
@@ -56,15 +55,21 @@ const QUICK = [
 const NOT_QUICK = [
   "shared/client/cut-off.test.ts",
   "shared/client/masters/master-client.test.ts",
+  "shared/client/objects/object-options.test.ts",
   "shared/client/objects/page-route.test.ts",
   "shared/client/shards/find-shards.test.ts",
+  "shared/patches/patches.test.ts",
+  "shared/web/gateway/attach.test.ts",
   "shared/web/gateway/limits.test.ts",
+  "shared/web/gateway/rights.test.ts",
   "nodehost/objects/admin/",
   "nodehost/objects/data-model.test.ts",
   "nodehost/objects/http/",
   "nodehost/objects/run/backpressure.test.ts",
   "nodehost/objects/run/crash-guard.test.ts",
   "nodehost/objects/run/heap-budgets.test.ts",
+  "nodehost/objects/state/disk-machine.test.ts",
+  "nodehost/objects/tasks/expirer.test.ts",
   "nodehost/objects/tasks/shard-clock.test.ts",
   "nodehost/raft/log/exhaustive.test.ts",
   "nodehost/raft/worlds.test.ts",
@@ -83,13 +88,18 @@ const NOT_QUICK = [
   "deploy/cli/process/listen.test.ts",
   "deploy/cli/process/planner-process.test.ts",
   "deploy/cli/process/typescript.test.ts",
+  "deploy/cli/process/young-generation.test.ts",
   "deploy/server/going-back.test.ts",
-  "deploy/server/open.test.ts",
+  "deploy/server/open",
+  "deploy/server/own-host.test.ts",
+  "deploy/server/reuse.test.ts",
 ];
 
 /** The files below test/ that the gate runs besides the quick ones. The unit tests of the product all belong to it. */
 const GATE = [
   // The first seeds of the simulators, and the files that planted bugs name
+  "test/hosts/catching-up.test.ts",
+  "test/hosts/heaps.test.ts",
   "test/hosts/objects.test.ts",
   "test/hosts/sick-host.test.ts",
   "test/mutants/bank.test.ts",
@@ -100,11 +110,13 @@ const GATE = [
   "test/system-sim/heaps.test.ts",
   "test/system-sim/sick-host.test.ts",
   "test/system-sim/silent-hosts.test.ts",
+  "test/system-sim/smoke-1.test.ts",
   "test/system-sim/splits.test.ts",
   "test/system-sim/versions.test.ts",
   "test/system-sim/wrong-clocks.test.ts",
   // What releases stored and offered
   "test/compat/forms.test.ts",
+  "test/compat/old-machine.test.ts",
   "test/compat/recorded",
   "test/compat/surface.test.ts",
   "test/e2e/rolling-upgrade.e2e.test.ts",
@@ -122,6 +134,8 @@ const CLUSTERS = [
   "deploy/cli/cli.test.ts",
   "deploy/cli/local/cluster-life.test.ts",
   "deploy/cli/process/planner-process.test.ts",
+  // These have fixed addresses, so they would wait for each other.
+  "test/compat/recorded",
   "test/e2e/",
   "test/pack/pack.test.ts",
 ];

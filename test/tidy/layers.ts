@@ -90,7 +90,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "shared/lmdb/", may: [...PURE, ...PORTS, "shared/files/"], packages: [...NODE, "lmdb"] },
   { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
-  { folder: "shared/objects/", may: PURE, packages: ["node:util"] },
+  { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util"] },
   {
     folder: "shared/client/",
     may: ["shared/"],

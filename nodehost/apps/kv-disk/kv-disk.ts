@@ -9,6 +9,8 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
+import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
+import { REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
@@ -34,6 +36,7 @@ export class KvDisk implements OnDiskStateMachine {
   readonly #options: KvOptions;
   #env: Pick<Env, "logger" | "now"> | undefined;
   #table: PairTable | undefined;
+  #replayBytes = 0;
 
   constructor(directory: string, options: KvOptions = {}) {
     this.#directory = directory;
@@ -53,9 +56,20 @@ export class KvDisk implements OnDiskStateMachine {
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const table = this.#opened;
+    for (const { cmd } of entries) this.#replayBytes += cmd.length;
     const results = entries.map(({ cmd }) => applyKvCommand(table, cmd, KV_DISK_KEY_BYTES_MAX));
     const pending = table.applied(entries.at(-1)?.index ?? table.index);
     return pending === undefined ? results : pending.then(() => results);
+  }
+
+  /** @internal */
+  [REPLAY_BYTES](): number {
+    return this.#replayBytes;
+  }
+
+  /** @internal */
+  [ESTIMATE_BYTES](): number {
+    return this.#table?.usedBytes ?? 0;
   }
 
   lookup(query: unknown): Uint8Array {

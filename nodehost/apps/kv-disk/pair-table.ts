@@ -14,7 +14,7 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { LmdbWriter, type OpenOptions } from "../../../shared/lmdb/index.js";
+import { LmdbWriter, type OpenOptions, usedBytesOf } from "../../../shared/lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -74,6 +74,10 @@ export class PairTable implements KvPairs {
 
   get index(): number {
     return this.#index;
+  }
+
+  get usedBytes(): number {
+    return usedBytesOf(this.#db);
   }
 
   get(key: string): Pair | undefined {

@@ -8,6 +8,7 @@
  */
 import { assert } from "../../../shared/assert.js";
 import { SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 import { feedPair, type PairHash, StateHash, startPair } from "./kv-hash.js";
 
 export interface KvPair {
@@ -26,6 +27,7 @@ export class KvStore {
   readonly #order = new SortedKeys();
   readonly #hash = new StateHash();
   #characters = 0;
+  #gapBytes = 0;
   #views = 0;
   #view: KvView | undefined;
 
@@ -33,8 +35,8 @@ export class KvStore {
     return this.#pairs.size;
   }
 
-  get heapBytes(): number {
-    return this.#characters + PAIR_BYTES * this.#pairs.size;
+  get memoryUse(): MemoryUse {
+    return { heapBytes: this.#characters + PAIR_BYTES * this.#pairs.size, gapBytes: this.#gapBytes, outsideBytes: 0 };
   }
 
   hash(): string {
@@ -70,6 +72,7 @@ export class KvStore {
     this.#view?.keep(key, old);
     this.#pairs.delete(key);
     this.#characters -= key.length + old.value.length;
+    this.#gapBytes -= pageGapOf(old.value.length);
     this.#order.delete(key);
     this.#hash.remove(old.hash, old.value.length);
     return true;
@@ -99,6 +102,7 @@ export class KvStore {
     this.#view?.keep(pair.key, old);
     this.#pairs.set(pair.key, pair);
     this.#characters += pair.value.length - (old === undefined ? -pair.key.length : old.value.length);
+    this.#gapBytes += pageGapOf(pair.value.length) - pageGapOf(old?.value.length ?? 0);
     this.#hash.add(pair.hash, pair.value.length);
   }
 }

@@ -5,7 +5,8 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
  * command.
  */
-import { HEAP_BYTES, ONLY_DELETES } from "../../../shared/types/heap.js";
+import { MEMORY_USE, type MemoryUse, ONLY_DELETES } from "../../../shared/types/heap.js";
+import { REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import { decodeKvCommand } from "./kv-codec.js";
 import { answerKvQuery, applyKvCommand, kvCharacters } from "./kv-commands.js";
@@ -28,12 +29,14 @@ export class KvMachine implements ConcurrentStateMachine {
   readonly pieceBytes = KV_SLICE_BYTES;
   readonly #options: KvOptions;
   #store = new KvStore();
+  #replayBytes = 0;
 
   constructor(options: KvOptions = {}) {
     this.#options = options;
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] {
+    for (const { cmd } of entries) this.#replayBytes += cmd.length;
     return entries.map((entry) => applyKvCommand(this.#store, entry.cmd));
   }
 
@@ -62,8 +65,14 @@ export class KvMachine implements ConcurrentStateMachine {
     await readKvSnapshot(this.#store, source, { signal, giveWay: this.#options.giveWay });
   }
 
-  [HEAP_BYTES](): number {
-    return this.#store.heapBytes;
+  /** @internal */
+  [MEMORY_USE](): MemoryUse {
+    return this.#store.memoryUse;
+  }
+
+  /** @internal */
+  [REPLAY_BYTES](): number {
+    return this.#replayBytes;
   }
 
   /** Replacing a value by one that is no longer counts, too. */

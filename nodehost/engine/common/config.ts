@@ -22,6 +22,8 @@ const FLAGS = [
   "assumeNew",
 ] as const;
 
+export const SNAPSHOT_DEFAULTS = { snapshotEntries: 10_000, compactionOverhead: 1_000 } as const;
+
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
 };
@@ -37,8 +39,8 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
     checkQuorum: config.checkQuorum ?? true,
     quiesce: config.quiesce ?? true,
     quiesceTicks: config.quiesceTicks ?? defaultQuiesceTicks(config),
-    snapshotEntries: config.snapshotEntries ?? 10_000,
-    compactionOverhead: config.compactionOverhead ?? 1_000,
+    snapshotEntries: config.snapshotEntries ?? SNAPSHOT_DEFAULTS.snapshotEntries,
+    compactionOverhead: config.compactionOverhead ?? SNAPSHOT_DEFAULTS.compactionOverhead,
     snapshotCompression: config.snapshotCompression ?? "none",
     disableAutoCompaction: config.disableAutoCompaction ?? false,
     orderedConfigChange: config.orderedConfigChange ?? false,

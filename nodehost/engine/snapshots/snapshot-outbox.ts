@@ -1,8 +1,6 @@
 /**
  * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that the
- * machine writes while it is read. Invariant: from the start of a stream until its receiver follows, but no longer than
- * PIN_ELECTION_TIMEOUTS after its end, the log keeps the entries after the snapshot. Otherwise the receiver would need
- * another snapshot at once.
+ * machine writes while it is read. log-pins.ts keeps the entries that the receiver needs after it.
  */
 
 import type { Env } from "../../../shared/env/env.js";
@@ -17,7 +15,9 @@ import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
+import { LogPins } from "./log-pins.js";
 
+/** The time in which the receiver of a snapshot must gain on the log, in election timeouts. */
 const PIN_ELECTION_TIMEOUTS = 20;
 /** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
 const NO_ROOM_TIMEOUTS_MAX = 8;
@@ -32,13 +32,8 @@ export interface SnapshotOwner extends ReplicaKey {
   ready(): void;
 }
 
-interface Pin {
-  index: Index;
-  /** Infinity while the stream is in progress. */
-  untilMs: TimeMs;
-}
-
 interface Sending {
+  index: Index;
   /** 0 if unknown. */
   totalBytes: number;
   readonly meter: CopyMeter;
@@ -48,11 +43,6 @@ interface Sending {
 interface Backoff {
   readonly timeouts: number;
   readonly untilMs: TimeMs;
-}
-
-interface Transfer {
-  readonly pin: Pin;
-  readonly sending: Sending;
 }
 
 interface Source extends Omit<SnapshotStream, "chunks"> {
@@ -74,13 +64,13 @@ export interface OutboxHooks {
 }
 
 export class SnapshotOutbox {
+  readonly pins: LogPins;
   readonly #replica: SnapshotOwner;
   readonly #ports: ReplicaPorts;
   readonly #signal: AbortSignal;
   readonly #damaged: (meta: SnapshotMeta, why: string) => void;
   /** Transfers in progress. */
   readonly #sending = new Map<ReplicaId, Sending>();
-  readonly #pins = new Map<ReplicaId, Pin>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
 
   constructor(replica: SnapshotOwner, ports: ReplicaPorts, hooks: OutboxHooks) {
@@ -88,6 +78,17 @@ export class SnapshotOutbox {
     this.#ports = ports;
     this.#signal = hooks.signal;
     this.#damaged = hooks.damaged;
+    const { shardId, replicaId } = replica;
+    this.pins = new LogPins({
+      now: ports.env.now,
+      status: () => replica.raft.status(),
+      patienceMs: () => PIN_ELECTION_TIMEOUTS * this.#electionTimeoutMs,
+      onBehind: (to, why) =>
+        ports.logger.warn(
+          { shardId, replicaId, to, why },
+          "the log is not kept any longer for a member that catches up",
+        ),
+    });
   }
 
   /**
@@ -103,37 +104,21 @@ export class SnapshotOutbox {
       return;
     }
     this.#backoffs.delete(to);
-    const sending: Sending = { totalBytes: 0, meter: new CopyMeter(this.#ports.env.now) };
+    const sending: Sending = { index: newest.index, totalBytes: 0, meter: new CopyMeter(this.#ports.env.now) };
     this.#sending.set(to, sending);
-    const pin: Pin = { index: newest.index, untilMs: Number.POSITIVE_INFINITY };
-    this.#pins.set(to, pin);
-    this.#stream(request, newest, { pin, sending }).then(
+    this.pins.sending(to, newest.index);
+    this.#stream(request, newest, sending).then(
       () => {
-        pin.untilMs = this.#ports.env.now() + PIN_ELECTION_TIMEOUTS * this.#electionTimeoutMs;
-        this.#ended(to, pin.index, true);
+        this.pins.sent(to);
+        this.#ended(to, sending.index, true);
       },
       (error: unknown) => {
-        this.#pins.delete(to);
+        this.pins.delete(to);
         if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#backOff(to, backoff);
-        this.#failed(to, pin.index, error);
+        this.#failed(to, sending.index, error);
         if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#damaged(newest, errorText(error));
       },
     );
-  }
-
-  /** Limits a compaction to `compactTo`, so that the log keeps the entries that a receiver needs after its snapshot. */
-  bound(compactTo: Index): Index {
-    if (this.#pins.size === 0) return compactTo;
-    const nowMs = this.#ports.env.now();
-    const matches = new Map(this.#replica.raft.status().peers.map((peer) => [peer.replicaId, peer.match]));
-    let bound = compactTo;
-    for (const [to, { index, untilMs }] of [...this.#pins]) {
-      const match = matches.get(to);
-      const follows = !this.#sending.has(to) && (match === undefined || match >= index || nowMs > untilMs);
-      if (follows) this.#pins.delete(to);
-      else bound = Math.min(bound, index);
-    }
-    return bound;
   }
 
   get #electionTimeoutMs(): number {
@@ -151,16 +136,17 @@ export class SnapshotOutbox {
     return sending?.meter.progress(sending.totalBytes);
   }
 
-  async #stream(request: SnapshotRequest, newest: SnapshotMeta, { pin, sending }: Transfer): Promise<void> {
+  async #stream(request: SnapshotRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
     const { shardId, replicaId, raft } = this.#replica;
     const { to, term } = request;
     const { events, transport, sendRate } = this.#ports;
     const target = targetOf(raft.membership, to);
     if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
-    const source = request.witness ? nothingOf(newest) : await this.#open(newest);
+    const source = request.witness ? nothingOf(newest) : await this.#open(newest, true);
     try {
       const { meta, chunks } = source;
-      pin.index = meta.index;
+      this.pins.advance(to, meta.index);
+      sending.index = meta.index;
       sending.totalBytes = meta.sizeBytes;
       const { lineage } = meta.membership;
       const header = { shardId, from: replicaId, to, term, lineage, snapshot: meta };
@@ -180,15 +166,15 @@ export class SnapshotOutbox {
 
   /** Opens a complete snapshot that is read once, from its beginning. */
   async open(newest: SnapshotMeta): Promise<SnapshotStream> {
-    const { meta, chunks, close } = await this.#open(newest);
+    const { meta, chunks, close } = await this.#open(newest, false);
     return { meta, chunks: Symbol.asyncIterator in chunks ? chunks : chunks.from(0), close };
   }
 
   /** Opens a complete snapshot: the file of `newest` or, for an on-disk state machine, its current state. */
-  async #open(newest: SnapshotMeta): Promise<Source> {
+  async #open(newest: SnapshotMeta, isUrgent: boolean): Promise<Source> {
     const { rsm } = this.#replica;
     if (rsm.onDisk) {
-      const stream = await rsm.streamSnapshot(this.#signal);
+      const stream = await rsm.streamSnapshot(this.#signal, isUrgent);
       return { meta: stream.meta, chunks: stream.chunks, close: () => stream.close() };
     }
     const { snapshots } = this.#ports;

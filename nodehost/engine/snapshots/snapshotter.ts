@@ -5,12 +5,15 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
+import { REPLAY_BYTES, type Replayer } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
+import { SNAPSHOT_DEFAULTS } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { returnDiskOnly } from "../disk/return-disk.js";
 import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
@@ -46,6 +49,11 @@ export class Snapshotter {
   #installedIndex: Index = 0;
   #saving = false;
   #nextAt: Index;
+  /** The applied index and the machine's `REPLAY_BYTES` when the last snapshot was begun or restored. */
+  #markIndex: Index;
+  #markBytes = 0;
+  /** The `REPLAY_BYTES` at which the log is next compared with the state. */
+  #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /** Set by LogPressure while this replica prevents the host's log from shrinking. */
   burden: LogBurden | undefined;
   /** Index of the last snapshot of a leader for which the disk had no room. */
@@ -59,6 +67,7 @@ export class Snapshotter {
     this.#ports = ports;
     this.#newest = newest;
     this.#nextAt = this.#schedule(newest?.index ?? 0);
+    this.#markIndex = newest?.index ?? 0;
   }
 
   get newest(): SnapshotMeta | undefined {
@@ -84,12 +93,49 @@ export class Snapshotter {
   /** Called as entries are applied. */
   applied(index: Index): void {
     if (this.#replica.rsm.onDisk) this.#syncTimer ??= this.#syncLater();
-    if (index < this.#nextAt || this.#saving) return;
+    // A snapshot could free no entries during a transfer, and the second one would remove the file that is being sent.
+    if (this.#saving || this.#outbox?.pins.isSending === true) return;
+    if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
     this.request({}).catch((error: unknown) => {
       if (isOpError(error) && (error.code === "DL_ERR_NO_SNAPSHOT" || error.code === "DL_ERR_SYSTEM_BUSY")) return;
       this.#warn(error, "automatic snapshot failed");
     });
+  }
+
+  /**
+   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
+   * entry may have many commands or a large one, so `snapshotEntries` does not bound that. A value of the user stands alone.
+   */
+  #isLogLong(): boolean {
+    const bytes = this.#replayBytes;
+    if (bytes < this.#compareAtBytes) return false;
+    if (this.#replica.config.snapshotEntries !== SNAPSHOT_DEFAULTS.snapshotEntries) return false;
+    // With jitter, so that shards which grow alike do not take their snapshots together.
+    const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
+    const isLong = bytes - this.#markBytes >= this.#logBytesMax;
+    // A snapshot that fails is not tried again at once.
+    this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
+    return isLong;
+  }
+
+  /** 0 for the machines of applications. */
+  get #replayBytes(): number {
+    return (this.#replica.rsm.machine as Replayer | undefined)?.[REPLAY_BYTES]?.() ?? 0;
+  }
+
+  get #logBytesMax(): number {
+    const machine: { [ESTIMATE_BYTES]?(): number } = this.#replica.rsm.machine ?? {};
+    return Math.max(LIMITS.snapshotLogBytesMin, machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
+  }
+
+  /** Begins to count the log anew. Returns the mean `REPLAY_BYTES` of an entry since the last call. */
+  #mark(): number {
+    const [bytes, index] = [this.#replayBytes, this.#replica.rsm.applied];
+    const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
+    this.#markBytes = bytes;
+    this.#markIndex = index;
+    return entryBytes;
   }
 
   /**
@@ -160,8 +206,20 @@ export class Snapshotter {
     this.#request({}, true).catch((error: unknown) => this.#warn(error, "replacing a damaged snapshot failed"));
   }
 
+  /** Keeps no more entries for the receivers of snapshots, because the log is about to refuse writes. */
+  unpin(why: string): void {
+    this.#outbox?.pins.clear(why);
+  }
+
   /** Compacts this replica's log as far as possible, without the configured overhead, because the disk needs space. */
   async relieve(dropsOlder = false): Promise<void> {
+    const newest = this.#newest;
+    const pinned = newest === undefined ? 0 : this.#bound(newest.index + 1);
+    // While a receiver needs the entries after the newest snapshot, another snapshot would free none.
+    if (newest !== undefined && pinned <= newest.index) {
+      if (pinned >= this.#replica.raft.status().first) return await this.#giveUp(newest, pinned);
+      throw new OpError("DL_ERR_SYSTEM_BUSY", "the log is kept for a member that catches up");
+    }
     try {
       await this.request({ compactionOverhead: 0, dropsOlder });
     } catch (error) {
@@ -216,6 +274,7 @@ export class Snapshotter {
     const { shardId, replicaId } = this.#replica;
     this.#newest = meta;
     this.#nextAt = this.#schedule(meta.index);
+    this.#mark();
     this.#prune(meta);
     this.#ports.events({ type: "snapshotRecovered", shardId, replicaId, index: meta.index });
   }
@@ -229,6 +288,7 @@ export class Snapshotter {
     const { env, latency } = this.#ports;
     const beganMs = env.now();
     const { rsm, shardId, replicaId } = this.#replica;
+    const entryBytes = this.#mark();
     const meta = await rsm.saveSnapshot(this.#signal, again);
     // If the replica has stopped in the meantime, the record could reach the log after its next start, or after its
     // removal.
@@ -236,7 +296,7 @@ export class Snapshotter {
     // A newer snapshot from the leader has replaced the log in the meantime, so this one cannot be recorded any more.
     const oldest = this.#installedIndex + (again ? 0 : 1);
     if (meta.index < oldest) throw new OpError("DL_ERR_NO_SNAPSHOT", "the leader sent a newer one");
-    const compactTo = this.#bound(Math.max(0, meta.index - this.#overheadOf(options)));
+    const compactTo = this.#bound(Math.max(0, meta.index - this.#overheadOf(options, entryBytes)));
     await this.#record({ snapshot: { meta, reset: false }, compactTo });
     const newestIndex = Math.max(this.#newest?.index ?? 0, this.#installedIndex);
     if (this.#replica.working && (meta.index > newestIndex || (again && meta.index === newestIndex))) {
@@ -250,13 +310,19 @@ export class Snapshotter {
     return meta.index;
   }
 
-  /** Number of entries covered by this snapshot that stay in the log. */
-  #overheadOf(options: SnapshotOptions): number {
+  /**
+   * Number of entries covered by this snapshot that stay in the log. The default is also bounded in bytes, so that a
+   * member that is further behind gets the snapshot, which is cheaper.
+   */
+  #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;
     // A witness never sends entries to other members.
     if (config.isWitness) return 0;
-    const overhead = config.disableAutoCompaction ? Number.POSITIVE_INFINITY : config.compactionOverhead;
-    return options.compactionOverhead ?? overhead;
+    if (options.compactionOverhead !== undefined) return options.compactionOverhead;
+    if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
+    if (entryBytes === 0 || config.compactionOverhead !== SNAPSHOT_DEFAULTS.compactionOverhead)
+      return config.compactionOverhead;
+    return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax / 2 / entryBytes));
   }
 
   /** Resolves when the change is durable. */
@@ -291,9 +357,9 @@ export class Snapshotter {
     return this.#outbox;
   }
 
-  /** Limits a compaction while snapshots are being sent; see SnapshotOutbox. */
+  /** Limits a compaction for the receivers of snapshots. */
   #bound(compactTo: Index): Index {
-    return this.#outbox === undefined ? compactTo : this.#outbox.bound(compactTo);
+    return this.#outbox === undefined ? compactTo : this.#outbox.pins.bound(compactTo);
   }
 
   /**

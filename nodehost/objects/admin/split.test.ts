@@ -302,7 +302,7 @@ test("the readers that make no values agree with those that do", () => {
         return assert.ok(error instanceof MalformedError && round > 0);
       }
     });
-    if (end !== undefined) assert.equal(skipped, end);
+    assert.equal(skipped, end);
     const number = (random.int(2 ** 32) - 2 ** 30) * 2 ** random.int(20);
     assert.equal(readNumber(new ValueReader(Buffer.from(encodeNumber(number)))), number);
   }
@@ -357,7 +357,7 @@ test("a retired parent gives the space of its file back while it runs, but not w
     const view = isRead ? disk.prepareSnapshot() : undefined;
     await apply(retireEntry({ splitId: 1, children }));
     assert.equal(isLarge(), isRead);
-    assert.equal(disk[ESTIMATE_BYTES]() > 1_000_000, isRead);
+    assert.ok(disk[ESTIMATE_BYTES]() < 100_000, "free pages do not count for its size");
     if (isRead) await disk.saveSnapshot(view, { write: async () => {} }, NEVER);
     await apply(levelEntry(5));
     assert.equal(isLarge(), false);

@@ -14,11 +14,12 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readStoredObjects, readStoredWork } from "../admin/backup.js";
 import { objectApp } from "../app.js";
+import { RowTable } from "../table/row-table.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { EntryKind, levelEntry, messagesEntry, repairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";
 import { encodeEntry, StateChange } from "./outcome.js";
-import { memoryTables } from "./shard-data.js";
+import { ROW_KIND } from "./stored-object.js";
 import { CompletionKind, TaskKind } from "./task.js";
 import { type AttemptBatch, effectsEntry, fireEntry } from "./task-changes.js";
 
@@ -70,7 +71,7 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
 test("the copy on disk follows an effect that changes under its id", async () => {
   const options = { giveWay: async () => {} };
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
-  const copy = new DiskMirror(memoryTables(options.giveWay).rows);
+  const copy = new DiskMirror(new RowTable(ROW_KIND));
   for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {
     machine.update([{ index: at + 1, cmd }]);
     copy.update(machine.prepareSnapshot());

@@ -15,7 +15,7 @@ import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
-import type { MachineOptions, MachineView } from "./snapshot.js";
+import type { MachineOptions, MachineView, SnapshotParts } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import { hashOfObject, latin1Of, objectKind, ROW_KIND, readEncodedObject, type Stored } from "./stored-object.js";
 
@@ -65,7 +65,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   [ESTIMATE_BYTES](): number {
-    return this.#mirror === undefined ? 0 : (this.#disk?.bytes ?? 0);
+    return this.#mirror === undefined ? 0 : (this.#disk?.usedBytes ?? 0);
   }
 
   useHostEnv(env: Pick<Env, "logger" | "now">): void {
@@ -75,7 +75,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   async open(signal: AbortSignal): Promise<number> {
     this.#disk = await this.#openStore(lmdbOpener({ inTurn: this.#options.inTurn, signal, env: this.#env }));
     const { tables, mirror } = this.#openTables();
-    await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
+    await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal, loadersOf(tables));
     mirror.adopt(this.smallParts());
     this.#mirror = mirror;
     this.#durableIndex = this.index;
@@ -132,13 +132,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#sound().clear();
     const { disk, tables, mirror } = this.#openTables();
     this.#hasTables = true;
-    await this.recoverInto(tables, whileWriting(source, disk), signal, {
-      object: (r, _, content) => tables.objects.load(readEncodedObject(r, content), hashOfObject(content)),
-      row(r) {
-        const row = { prefix: r.text(), key: r.text(), value: r.blob() };
-        tables.rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));
-      },
-    });
+    await this.recoverInto(tables, whileWriting(source, disk), signal, loadersOf(tables));
     this.#mirror = mirror;
     await this.#write();
   }
@@ -213,6 +207,16 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     const problem = this.rewrite?.problem;
     if (problem !== undefined) this.#env?.logger.warn({ problem }, "the file of a retired shard cannot be rewritten");
   }
+}
+
+function loadersOf({ objects, rows }: Opened["tables"]): Pick<SnapshotParts, "object" | "row"> {
+  return {
+    object: (r, _, content) => objects.load(readEncodedObject(r, content), hashOfObject(content)),
+    row(r) {
+      const row = { prefix: r.text(), key: r.text(), value: r.blob() };
+      rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));
+    },
+  };
 }
 
 /** Passes a snapshot on, and writes what its reader loads while it reads more. At the end all of that is in LMDB. */

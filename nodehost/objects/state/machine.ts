@@ -11,6 +11,7 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
@@ -18,9 +19,10 @@ import { ESTIMATE_BYTES, HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objec
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
-import { HEAP_BYTES } from "../../../shared/types/heap.js";
+import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
+import { REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
-import { MemoryTable } from "../table/memory-table.js";
+import { SlotCache } from "../table/slot-cache.js";
 import { Answers } from "./answers.js";
 import {
   applyAttemptBatch,
@@ -50,7 +52,7 @@ import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
-import { type DataListener, memoryTables, ShardData, type Tables } from "./shard-data.js";
+import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
   type MachineOptions,
@@ -65,7 +67,7 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
-import { readObject, Stored } from "./stored-object.js";
+import { readEncodedObject, Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -125,6 +127,8 @@ export interface MachineListener extends TaskListener {
 const SLICE_BYTES = 256 * 1024;
 /** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
 const WORK_HEAP_BYTES = 300;
+/** Applying an outcome takes as long as loading this many bytes of a snapshot. */
+const OUTCOME_REPLAY_BYTES = 256;
 
 /** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {
@@ -134,6 +138,9 @@ export abstract class ShardMachine {
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
   readonly #options: MachineOptions;
+  readonly #cache: SlotCache;
+  /** The tables of a machine in memory. Those of a machine on disk stay empty. */
+  #memory: MemoryTables;
   #data: ShardData;
   #answers = new Answers();
   #tasks = this.#newTasks();
@@ -146,12 +153,15 @@ export abstract class ShardMachine {
   #level = FIRST_LEVEL;
   #holds: Holds = [];
   #split = NEVER_SPLIT;
+  #replayBytes = 0;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions) {
     this.replicaId = replicaId;
     this.definitions = definitions;
     this.#options = options;
-    this.#data = this.#dataIn(memoryTables(options.giveWay));
+    this.#cache = options.cache ?? new SlotCache(LIMITS.objectCacheBytes);
+    this.#memory = memoryTables(this.#cache, options.giveWay);
+    this.#data = this.#dataIn(this.#memory);
   }
 
   /** Log index of the last applied entry. */
@@ -253,6 +263,14 @@ export abstract class ShardMachine {
     return items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
   }
 
+  protected get memory(): MemoryTables & { readonly cache: SlotCache } {
+    return { ...this.#memory, cache: this.#cache };
+  }
+
+  [REPLAY_BYTES](): number {
+    return this.#replayBytes;
+  }
+
   [SPLIT_LOAD](): SplitLoad {
     const { objects, rows } = this.#data.tables;
     const { bytes, keyedBytes, clients } = this.#answers;
@@ -329,6 +347,7 @@ export abstract class ShardMachine {
 
   #apply({ index, cmd }: SmEntry): Result {
     this.#index = index;
+    this.#replayBytes += cmd.length;
     try {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
@@ -346,6 +365,7 @@ export abstract class ShardMachine {
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     const entry = new EntryReader(r, this.#index, kind, this.#shared);
     const refused: number[] = [];
+    this.#replayBytes += entry.count * OUTCOME_REPLAY_BYTES;
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
@@ -571,23 +591,14 @@ export abstract class ShardMachine {
     }
   }
 
-  /** Replaces the state by that of a snapshot, whose objects and rows are added to `tables`, perhaps by `loaders`. */
+  /** Reads a snapshot into a machine that was cleared. `loaders` add its objects and rows to `tables`. */
   protected async recoverInto(
     tables: Tables,
     source: SnapshotSource,
     signal: AbortSignal,
-    loaders?: Pick<SnapshotParts, "object" | "row">,
+    loaders: Pick<SnapshotParts, "object" | "row">,
   ): Promise<void> {
-    this.clear();
     const head = await readSnapshot(source, signal, {
-      object: (r) => {
-        const stored = readObject(r, this.#shared);
-        tables.objects.set(stored.type, stored.key, stored);
-      },
-      row: (r) => {
-        const { prefix, key, value } = readRow(r);
-        tables.rows.set(prefix, key, value);
-      },
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSentFrame(r)),
@@ -595,7 +606,7 @@ export abstract class ShardMachine {
       ...loaders,
     });
     // A disk may still have the tables of a shard that was retired just before a crash.
-    this.#restore(head, isRetired(head) ? memoryTables(this.#options.giveWay) : tables);
+    this.#restore(head, isRetired(head) ? memoryTables(this.#cache, this.#options.giveWay) : tables);
   }
 
   #restore(head: SnapshotHead, tables: Tables): void {
@@ -617,7 +628,9 @@ export abstract class ShardMachine {
   }
 
   protected clear(): void {
-    this.#data = this.#dataIn(memoryTables(this.#options.giveWay));
+    this.#memory.objects.release();
+    this.#memory = memoryTables(this.#cache, this.#options.giveWay);
+    this.#data = this.#dataIn(this.#memory);
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
@@ -671,14 +684,15 @@ export abstract class ShardMachine {
 
 export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
   [ESTIMATE_BYTES](): number {
-    const tables = Object.values(this.data.tables);
-    return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.estimateBytes() : 0), 0);
+    const { objects, rows } = this.memory;
+    return objects.footprint.encodedBytes + rows.footprint.encodedBytes;
   }
 
-  [HEAP_BYTES](): number {
-    const work = this.workBytes();
-    const tables = Object.values(this.data.tables);
-    return tables.reduce((sum, table) => sum + (table instanceof MemoryTable ? table.heapBytes() : 0), work);
+  [MEMORY_USE](): MachineMemory {
+    const { objects, rows, cache } = this.memory;
+    const [a, b] = [objects.footprint, rows.footprint];
+    const heapBytes = a.heapBytes + b.heapBytes + this.workBytes();
+    return { heapBytes, gapBytes: a.gapBytes + b.gapBytes, outsideBytes: a.outsideBytes, cache };
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] {
@@ -687,7 +701,17 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
-    await this.recoverInto(this.data.tables, source, signal);
+    const { objects, rows } = this.memory;
+    await this.recoverInto({ objects, rows }, source, signal, {
+      object(r, _, content) {
+        const object = readEncodedObject(r, content);
+        objects.load(object, object.leastHeapBytes);
+      },
+      row(r) {
+        const { prefix, key, value } = readRow(r);
+        rows.set(prefix, key, value);
+      },
+    });
   }
 }
 

@@ -27,8 +27,10 @@ import {
   under,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { MemoryTable } from "../table/memory-table.js";
+import { ObjectTable } from "../table/object-table.js";
 import type { Table } from "../table/port.js";
+import { RowTable } from "../table/row-table.js";
+import type { SlotCache } from "../table/slot-cache.js";
 import {
   type CollectionChange,
   type DataChanges,
@@ -64,8 +66,13 @@ export interface Tables {
   readonly rows: Table<string>;
 }
 
-export function memoryTables(giveWay: () => Promise<void>): Tables {
-  return { objects: new MemoryTable(objectKind(), giveWay), rows: new MemoryTable(ROW_KIND, giveWay) };
+export interface MemoryTables extends Tables {
+  readonly objects: ObjectTable<Stored>;
+  readonly rows: RowTable;
+}
+
+export function memoryTables(cache: SlotCache, giveWay: () => Promise<void>): MemoryTables {
+  return { objects: new ObjectTable(objectKind(), cache, giveWay), rows: new RowTable(ROW_KIND) };
 }
 
 /** The indexes of one type at feature level 3. */

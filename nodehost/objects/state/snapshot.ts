@@ -21,6 +21,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
+import type { SlotCache } from "../table/slot-cache.js";
 import { type ClientView, writeClient } from "./answers.js";
 import {
   type Announcements,
@@ -36,7 +37,6 @@ import { type GivenUp, writeGivenUp } from "./given-up.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js";
-import { bytesOfRow, type Stored, writeObject } from "./stored-object.js";
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
@@ -68,8 +68,8 @@ export interface SnapshotHead {
 
 /** Everything in a snapshot. */
 export interface MachineView extends SnapshotHead {
-  readonly objects: TableView<Stored>;
-  readonly rows: TableView<string>;
+  readonly objects: TableView;
+  readonly rows: TableView;
   readonly answers: readonly ClientView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
@@ -82,6 +82,8 @@ export type SmallParts = Omit<MachineView, "objects" | "rows">;
 export interface MachineOptions {
   /** Resolves after one turn of the event loop. */
   readonly giveWay: () => Promise<void>;
+  /** For decoded objects. The machines of an app share it. Default: a small one for this machine. */
+  readonly cache?: SlotCache;
 }
 
 /** The sink of a host gives way to calls after each write. */
@@ -101,15 +103,11 @@ export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signa
     }
   };
   await frames([view], writeHead);
-  const [objects, rows] = [view.objects.encoded?.(), view.rows.encoded?.()];
-  if (objects === undefined) await frames(view.objects, (to, { value }) => writeObject(to, value));
-  else await frames(objects, (to, { prefix, key, value }) => to.text(prefix).text(key).raw(value));
+  await frames(view.objects, (to, { prefix, key, value }) => to.text(prefix).text(key).raw(value));
   await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
-  if (rows === undefined)
-    await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(bytesOfRow(value)));
-  else await frames(rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(value));
+  await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(value));
   await frames(view.givenUp, writeGivenUp);
   await flush();
 }

@@ -8,9 +8,10 @@
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
-import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { heapSizeOf } from "../table/heap-size.js";
-import type { Entry, ValueKind } from "../table/port.js";
+import { readTree, skipTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { memoryOf } from "../table/heap-size.js";
+import type { ObjectKind } from "../table/object-table.js";
+import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
 
 /**
  * One object at one revision. Never changed, apart from the cached hash.
@@ -102,13 +103,19 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return readBody(r, shared(r.text()), r.text());
 }
 
-/** Like `readObject`, for a table that keeps bodies. It passes over the state. `r` reads `content`. */
-export function readEncodedObject(r: ValueReader, content: Uint8Array): Entry<Uint8Array> {
-  const entry = { prefix: r.text(), key: r.text(), value: content.subarray(r.offset) };
+export interface EncodedObject extends Entry<Uint8Array> {
+  /** The decoded object would take at least this much of the heap. */
+  readonly leastHeapBytes: number;
+}
+
+/** Like `readObject`, and refuses the same input, but makes no state. The value is the body. `r` reads `content`. */
+export function readEncodedObject(r: ValueReader, content: Uint8Array): EncodedObject {
+  const [prefix, key, value] = [r.text(), r.text(), content.subarray(r.offset)];
   for (let numbers = 3; numbers > 0; numbers--) r.varint();
-  r.skipValue();
-  if (!r.isAtEnd) readRefs(r);
-  return entry;
+  const stateBytes = skipTree(r);
+  const refsBytes = content.length - r.offset;
+  if (refsBytes > 0) readRefs(r);
+  return { prefix, key, value, leastHeapBytes: STORED_BYTES + stateBytes + refsBytes };
 }
 
 /** Takes the bytes of `writeObject`. */
@@ -135,21 +142,19 @@ function readHead(r: ValueReader): CollectionHead {
 const STORED_BYTES = 88;
 
 /** The hash of an object is calculated once for each revision that is asked for. */
-export function objectKind(): ValueKind<Stored> {
-  const w = new ValueWriter();
+export function objectKind(): ObjectKind<Stored> {
+  const [w, name] = [new ValueWriter(), new ValueWriter()];
   const names = new Set<string>();
   return {
     hash: (_type, _key, stored) => (stored.hash ??= hashOfObject(writeObject(w.begin("state"), stored).since(0))),
+    hashEncoded: (type, key, body) => mix32(crc32(body, crc32(name.begin("key").text(type).text(key).since(0)))),
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
-    heapSizeOf: ({ type, key, state, refs }) =>
-      STORED_BYTES +
-      heapSizeOf(type, names) +
-      heapSizeOf(key, names) +
-      heapSizeOf(state, names) +
-      heapSizeOf(refs, names),
-    hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
+    memoryOf({ key, state, refs }) {
+      const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
+      return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };
+    },
   };
 }
 
@@ -159,13 +164,10 @@ export const ROW_KIND: ValueKind<string> = {
   encode: bytesOfRow,
   decode: (_prefix, _key, bytes) => latin1Of(bytes),
   sizeOf: ({ length }) => length,
-  isSizeExact: true,
-  heapSizeOf: ({ length }) => length,
+  memoryOf: ({ length }) => ({ heapBytes: length, gapBytes: 0, outsideBytes: 0 }),
 };
 
-export function latin1Of(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
-}
+export { latin1Of };
 
 export function bytesOfRow(value: string): Uint8Array {
   return Buffer.from(value, "latin1");

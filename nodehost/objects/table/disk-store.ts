@@ -16,6 +16,7 @@ import {
   openCheckedLmdb,
   pagesOf,
   type RewriteQueue,
+  usedBytesOf,
 } from "../../../shared/lmdb/index.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { DiskTable, type Totals } from "./disk-table.js";
@@ -80,19 +81,13 @@ export class DiskStore {
     return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);
   }
 
-  /** The size of its pages, used or free. */
-  get bytes(): number {
-    try {
-      return pagesOf(this.#lmdb.db).bytes;
-    } catch {
-      // The file is damaged, which its next read reports.
-      return 0;
-    }
+  get usedBytes(): number {
+    return usedBytesOf(this.#lmdb.db);
   }
 
   /** True if the next `open` would rewrite the file. */
   get isMostlyFree(): boolean {
-    return isMostlyFree(this.#lmdb.db, this.bytes);
+    return isMostlyFree(this.#lmdb.db);
   }
 
   get damage(): OpError | undefined {
@@ -119,6 +114,7 @@ export class DiskStore {
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];
     let tables: readonly Totals[] = [];
+    if (isComplete) this.#records.appendAfter(undefined);
     const change = (): void => {
       if (this.#records.areDiscarded) void this.#lmdb.db.clearAsync();
       this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
@@ -148,6 +144,7 @@ export class DiskStore {
       this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
     };
     await this.#writer.commit(() => db.batch(change));
+    this.#records.appendAfter(SUMMARY);
     this.#records.areDiscarded = false;
   }
 

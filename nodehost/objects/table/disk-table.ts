@@ -9,15 +9,14 @@
 import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
-import type { Entry, Table, TableView, ValueKind } from "./port.js";
+import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
 import { nameOf, partsOf, type Records, type StoredRecord } from "./records.js";
-import type { CachedSlot, SlotCache } from "./slot-cache.js";
+import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
-/** Weights of a change and of each of its encoded bytes. Measuring the value would cost too much at every change. */
+/** Weight of a change besides its value, which is too costly to measure at every change. */
 const CHANGE_BYTES = 400;
-const DECODED_BYTES = 4;
 
 /** The number of keys under each prefix of a table, and the sum of its hashes. */
 export interface Totals {
@@ -27,6 +26,7 @@ export interface Totals {
 
 class Prefix<Value> {
   readonly name: string;
+  readonly kind: ValueKind<Value>;
   readonly slots = new Map<string, Slot<Value>>();
   /** The keys of the changed slots that exist, and that LMDB may lack or a gap may cover. */
   readonly added = new SortedKeys();
@@ -34,12 +34,13 @@ class Prefix<Value> {
   readonly gaps = new KeyGaps();
   count = 0;
 
-  constructor(name: string) {
+  constructor(name: string, kind: ValueKind<Value>) {
     this.name = name;
+    this.kind = kind;
   }
 }
 
-class Slot<Value> implements CachedSlot {
+class Slot<Value> extends CachedSlot {
   readonly prefix: Prefix<Value>;
   readonly key: string;
   /** Undefined if the key does not exist. */
@@ -49,26 +50,31 @@ class Slot<Value> implements CachedSlot {
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
-  /** Memory of the value when the slot was last clean. */
-  valueBytes = 0;
-  isUsed = false;
+  /** It had passed its trial in the cache when it was changed. */
+  wasKept = false;
   isChanged = false;
   isAdded = false;
 
   constructor(prefix: Prefix<Value>, key: string) {
+    super();
     this.prefix = prefix;
     this.key = key;
   }
 
-  get bytes(): number {
-    return SLOT_BYTES + 2 * this.key.length + this.valueBytes;
+  get roughBytes(): number {
+    return SLOT_BYTES + 2 * this.key.length + roughHeapOf(this.encodedBytes);
   }
 
   get changeBytes(): number {
-    return CHANGE_BYTES + 2 * this.key.length + DECODED_BYTES * this.encodedBytes;
+    return CHANGE_BYTES + 2 * this.key.length + roughHeapOf(this.encodedBytes);
   }
 
-  forget(): void {
+  weigh(): number {
+    const memory = this.value === undefined ? undefined : this.prefix.kind.memoryOf(this.value);
+    return SLOT_BYTES + 2 * this.key.length + (memory === undefined ? 0 : memory.heapBytes + memory.outsideBytes);
+  }
+
+  evict(): void {
     this.prefix.slots.delete(this.key);
   }
 }
@@ -160,7 +166,7 @@ export class DiskTable<Value> implements Table<Value> {
     return this.#place.records.prefetch(nameOf(this.#place.number, prefix, key));
   }
 
-  view(): TableView<Value> {
+  view(): TableView {
     const { number, records } = this.#place;
     const kind = this.#kind;
     const changed = new Map<string, Map<string, Value | undefined>>();
@@ -169,32 +175,24 @@ export class DiskTable<Value> implements Table<Value> {
     }
     const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
     const transaction = records.beginRead();
-    function* entries<As>(
-      ofStored: (prefix: string, key: string, body: Uint8Array) => As,
-      ofChanged: (value: Value) => As,
-    ): Generator<Entry<As>> {
+    function* entries(): Generator<Entry<Uint8Array>> {
       let count = 0;
       for (const { name, body } of records.all(number, transaction)) {
         const { prefix, key } = partsOf(name);
         if (changed.get(prefix)?.has(key) === true) continue;
         count += 1;
-        yield { prefix, key, value: ofStored(prefix, key, body) };
+        yield { prefix, key, value: body };
       }
       for (const [prefix, values] of changed) {
         for (const [key, value] of values) {
           if (value === undefined) continue;
           count += 1;
-          yield { prefix, key, value: ofChanged(value) };
+          yield { prefix, key, value: kind.encode(value) };
         }
       }
       if (count !== length) throw records.damaged(`found ${count} records, expected ${length}`);
     }
-    return {
-      length,
-      [Symbol.iterator]: () => entries(kind.decode, (value) => value),
-      encoded: () => entries((_prefix, _key, body) => body, kind.encode),
-      close: () => transaction.done(),
-    };
+    return { length, [Symbol.iterator]: entries, close: () => transaction.done() };
   }
 
   async hash(): Promise<number> {
@@ -240,9 +238,8 @@ export class DiskTable<Value> implements Table<Value> {
         if (slot.isAdded) slot.prefix.added.delete(slot.key);
         slot.isAdded = false;
         slot.isChanged = false;
-        slot.valueBytes = value === undefined ? 0 : this.#kind.heapSizeOf(value);
-        if (value === undefined) slot.forget();
-        else cache.add(slot);
+        if (value === undefined) slot.evict();
+        else cache.add(slot, slot.roughBytes, slot.wasKept);
       }
     };
   }
@@ -256,7 +253,7 @@ export class DiskTable<Value> implements Table<Value> {
   #prefix(name: string): Prefix<Value> {
     let prefix = this.#prefixes.get(name);
     if (prefix === undefined) {
-      prefix = new Prefix(name);
+      prefix = new Prefix(name, this.#kind);
       this.#prefixes.set(name, prefix);
     }
     return prefix;
@@ -265,7 +262,7 @@ export class DiskTable<Value> implements Table<Value> {
   #slot(prefix: Prefix<Value>, key: string): Slot<Value> {
     const known = prefix.slots.get(key);
     if (known !== undefined) {
-      known.isUsed = true;
+      known.uses += 1;
       return known;
     }
     const { number, records, cache } = this.#place;
@@ -276,22 +273,21 @@ export class DiskTable<Value> implements Table<Value> {
       slot.hashed = slot.value;
       slot.hash = record.hash;
       slot.encodedBytes = record.body.length;
-      slot.valueBytes = this.#kind.heapSizeOf(slot.value);
     }
-    cache.add(slot);
+    cache.add(slot, slot.roughBytes);
     prefix.slots.set(key, slot);
     return slot;
   }
 
   #change(slot: Slot<Value>, value: Value | undefined): void {
     if (!slot.isChanged) {
-      this.#place.cache.delete(slot);
+      slot.wasKept = this.#place.cache.delete(slot);
       this.#changed.add(slot);
       this.#changedBytes += slot.changeBytes;
       slot.isChanged = true;
     }
     const sizeOf = (one: Value | undefined): number => (one === undefined ? 0 : this.#kind.sizeOf(one));
-    this.#changedBytes += DECODED_BYTES * Math.max(0, sizeOf(value) - sizeOf(slot.value));
+    this.#changedBytes += roughHeapOf(Math.max(0, sizeOf(value) - sizeOf(slot.value)));
     slot.value = value;
   }
 }

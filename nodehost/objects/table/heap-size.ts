@@ -4,6 +4,7 @@
  */
 import { isBytes } from "../../../shared/kinds.js";
 import { isDictionary, isIndex, isMap, isPlain, isSet, type Plain } from "../../../shared/objects/value-kinds.js";
+import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 
 const WORD = 8;
 /** Header of a string, a bigint or a backing store. */
@@ -28,47 +29,71 @@ const COLLECTION = 72;
 const MAP_ENTRY = 28;
 const SET_ENTRY = 20;
 const BYTES = 200;
+/** A longer Uint8Array keeps its bytes outside of the heap. */
+const INNER_BYTES_MAX = 64;
 const DATE = 112;
 const KNOWN_NAMES_MAX = 4_096;
 const KNOWN_NAME_CHARS_MAX = 64;
 const TWO_BYTES = /[\u0100-\uffff]/;
 
+/** What is found besides the bytes in the heap, while values are measured. */
+interface Tally {
+  readonly names: Set<string>;
+  gapBytes: number;
+  outsideBytes: number;
+}
+
 /**
- * The bytes that a value keeps alive, without the pointer to it. The value must be a tree, as `decodeValue` returns it.
+ * The memory that values keep alive, without the pointers to them. Each must be a tree, as `decodeValue` returns it.
  * Objects share the names of their fields, so a name counts only once: pass the same `names` for values that are kept
  * together. That set stays small.
  */
-export function heapSizeOf(value: unknown, names: Set<string> = new Set()): number {
+export function memoryOf(values: readonly unknown[], names: Set<string>): MemoryUse {
+  const tally = { names, gapBytes: 0, outsideBytes: 0 };
+  const heapBytes = sumOf(values, tally);
+  return { heapBytes, gapBytes: tally.gapBytes, outsideBytes: tally.outsideBytes };
+}
+
+function heapSizeOf(value: unknown, tally: Tally): number {
   switch (typeof value) {
     case "string":
-      return stringSize(value);
+      return inOnePiece(stringSize(value), tally);
     case "number":
       return (value | 0) === value ? 0 : BOX;
     case "bigint":
       return HEADER + WORD * Math.ceil(value.toString(16).length / 16);
     case "object":
-      return value === null ? 0 : objectSize(value, names);
+      return value === null ? 0 : objectSize(value, tally);
     default:
       return 0;
   }
+}
+
+function inOnePiece(bytes: number, tally: Tally): number {
+  tally.gapBytes += pageGapOf(bytes);
+  return bytes;
 }
 
 function stringSize(text: string): number {
   return HEADER + WORD * Math.ceil((TWO_BYTES.test(text) ? 2 * text.length : text.length) / WORD);
 }
 
-function objectSize(value: object, names: Set<string>): number {
-  if (Array.isArray(value)) return ARRAY + elementsSize(value.length) + sumOf(value, names);
-  if (isPlain(value)) return recordSize(value, names);
-  if (isBytes(value)) return BYTES + value.length;
-  if (isSet(value)) return COLLECTION + SET_ENTRY * capacityFor(value.size) + sumOf(value, names);
+function objectSize(value: object, tally: Tally): number {
+  if (Array.isArray(value)) return ARRAY + inOnePiece(elementsSize(value.length), tally) + sumOf(value, tally);
+  if (isPlain(value)) return recordSize(value, tally);
+  if (isBytes(value)) {
+    if (value.length <= INNER_BYTES_MAX) return BYTES + value.length;
+    tally.outsideBytes += value.length;
+    return BYTES;
+  }
+  if (isSet(value)) return COLLECTION + SET_ENTRY * capacityFor(value.size) + sumOf(value, tally);
   if (!isMap(value)) return DATE;
-  return COLLECTION + MAP_ENTRY * capacityFor(value.size) + sumOf(value.keys(), names) + sumOf(value.values(), names);
+  return COLLECTION + MAP_ENTRY * capacityFor(value.size) + sumOf(value.keys(), tally) + sumOf(value.values(), tally);
 }
 
-function sumOf(values: Iterable<unknown>, names: Set<string>): number {
+function sumOf(values: Iterable<unknown>, tally: Tally): number {
   let bytes = 0;
-  for (const value of values) bytes += heapSizeOf(value, names);
+  for (const value of values) bytes += heapSizeOf(value, tally);
   return bytes;
 }
 
@@ -84,7 +109,8 @@ function hashTableSize(count: number): number {
   return HASH_TABLE + HASH_ENTRY * capacityFor(count + (count >> 1));
 }
 
-function recordSize(record: Plain, names: Set<string>): number {
+function recordSize(record: Plain, tally: Tally): number {
+  const { names } = tally;
   const keys = Object.keys(record);
   // Integer keys come first, in rising order.
   let indexes = 0;
@@ -99,7 +125,7 @@ function recordSize(record: Plain, names: Set<string>): number {
     bytes += Number(keys[0]) < DENSE_FIRST && last < DENSE_LAST ? elementsSize(last + 1) : hashTableSize(indexes);
   }
   for (const [at, key] of keys.entries()) {
-    bytes += heapSizeOf(record[key], names);
+    bytes += heapSizeOf(record[key], tally);
     if (at < indexes || names.has(key)) continue;
     bytes += stringSize(key) + (isHashed ? WORD : HIDDEN_CLASS);
     if (names.size >= KNOWN_NAMES_MAX) names.clear();

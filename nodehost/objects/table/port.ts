@@ -6,6 +6,7 @@
  * Invariant: values are never changed in place, so a view may share them with its table.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
+import type { MemoryUse } from "../../../shared/types/heap.js";
 
 export interface Entry<Value> {
   readonly prefix: string;
@@ -13,11 +14,9 @@ export interface Entry<Value> {
   readonly value: Value;
 }
 
-/** All entries of a table at one moment, in any order. */
-export interface TableView<Value> extends Iterable<Entry<Value>> {
+/** All entries of a table at one moment, in any order, as `encode` gives them. A value is valid until the next step. */
+export interface TableView extends Iterable<Entry<Uint8Array>> {
   readonly length: number;
-  /** The same entries as `encode` gives them. Only a table that stores them like this has it. */
-  encoded?(): Iterable<Entry<Uint8Array>>;
   /** Must be called once. */
   close(): void;
 }
@@ -35,7 +34,7 @@ export interface Table<Value> {
   /** Resolves when `get` of this key will not wait for the disk. Undefined if that is so already. */
   prefetch(prefix: string, key: string): Promise<void> | undefined;
   /** Later changes do not show in the view. */
-  view(): TableView<Value>;
+  view(): TableView;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
   hash(): Promise<number>;
 }
@@ -48,10 +47,18 @@ export interface ValueKind<Value> {
   decode(prefix: string, key: string, bytes: Uint8Array): Value;
   /** Estimate of the encoded size, which grows when the value does. */
   sizeOf(value: Value): number;
-  /** Set if `sizeOf` is the encoded size itself. */
-  readonly isSizeExact?: true;
   /** Estimate of the memory of a decoded value. It may take as long as decoding does. */
-  heapSizeOf(value: Value): number;
-  /** The work of `hash` in bytes, for values whose hash is too costly to calculate at every change. */
-  readonly hashCost?: (value: Value) => number;
+  memoryOf(value: Value): MemoryUse;
+}
+
+/** The usual heap of a decoded value, for when `memoryOf` would cost too much. */
+export function roughHeapOf(encodedBytes: number): number {
+  return 4 * encodedBytes;
+}
+
+/** A string with one character per byte, which costs less memory than an array. */
+export function latin1Of(bytes: Uint8Array): string {
+  return (Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)).toString(
+    "latin1",
+  );
 }

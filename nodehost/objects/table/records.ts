@@ -21,6 +21,7 @@ const HEAD_BYTES = 8;
 /** No code unit is written with these. */
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
+const APPEND = { append: true } as const;
 
 export interface StoredRecord {
   readonly name: Buffer;
@@ -78,6 +79,8 @@ export class Records {
   readonly #prefetches = new Set<Promise<unknown>>();
   #damage: OpError | undefined;
   #isClosed = false;
+  /** The highest key that LMDB has or is about to get; undefined unless it is being filled. */
+  #highest: Buffer | undefined;
   /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
   areDiscarded = false;
 
@@ -115,7 +118,20 @@ export class Records {
     if (key !== name) name.copy(value, value.writeUInt32LE(name.length, HEAD_BYTES));
     value.set(record.body, start);
     value.writeUInt32LE(crc32(value.subarray(4), crc32(key)), 0);
-    void this.#lmdb.db.put(key, value);
+    const append = this.#highest !== undefined && key.compare(this.#highest) > 0;
+    if (append) this.#highest = key;
+    // `put` takes the options of `putSync`, although its type does not say so.
+    void (append
+      ? Reflect.apply(this.#lmdb.db.put, this.#lmdb.db, [key, value, APPEND])
+      : this.#lmdb.db.put(key, value));
+  }
+
+  /**
+   * LMDB has no key above `highest`, so rising keys are appended. That needs no search and fills each page, where
+   * inserting would leave it half empty. Undefined ends it.
+   */
+  appendAfter(highest: Buffer | undefined): void {
+    this.#highest = highest;
   }
 
   /** The keys of one prefix, in the order of the range. */

@@ -1,51 +1,180 @@
 /**
- * The decoded values that tables on disk keep in memory, within one budget. Those that were not read lately go first.
+ * The decoded values that tables keep, within one budget. While the cache has room it keeps every value, and later
+ * evicts those that were not used lately (CLOCK). Once it is full, a new value is on trial: it stays long enough for
+ * the command that needs it, and only a few are then kept (bimodal insertion). So a scan leaves the hot values in the
+ * cache, and most values of a random access die in V8's young generation.
+ *
+ * Invariant: the slot that was added last stays at least until the next one comes, whatever the budget.
  */
 
+/** More small values would lengthen every garbage collection, and decoding one again is cheap. */
+const KEPT_SLOTS_MAX = 128 * 1024;
+/** Limits of the slots on trial: their number, and their share of the budget. */
+const TRIAL = { slots: 1_024, share: 1 / 16 };
+/** The share of the slots that are kept after their trial, although the cache is full. */
+const KEPT_SHARE = 1 / 16;
+/** A slot with this many uses during its trial is kept. One command makes several. */
+const HOT_USES = 8;
+/** A slot of this size is costly to decode, so one use is enough. */
+const LARGE_BYTES = 16 * 1024;
+/** Its multiples spread evenly between 0 and 1, so the choice of slots does not follow a cycle of the application. */
+const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
+/** `tidy` looks at every slot in this many calls, and evicts at most this much in one. */
+const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
+
 /** One key of a table. */
-export interface CachedSlot {
-  /** Estimate of its memory. It must not change while the slot is in the cache. */
-  readonly bytes: number;
-  /** Set by each read. */
-  isUsed: boolean;
+export abstract class CachedSlot {
+  /** Each use adds one. */
+  uses = 0;
+  /** The remaining fields belong to the cache. */
+  bytes = 0;
+  queue: Queue | undefined = undefined;
+  older: CachedSlot | undefined = undefined;
+  newer: CachedSlot | undefined = undefined;
+
+  /** Estimates the memory that its eviction would free. It may take as long as decoding does. */
+  abstract weigh(): number;
   /** Called when the cache lets go of it. */
-  forget(): void;
+  abstract evict(): void;
 }
 
-/** Evicting in batches keeps the cost for each slot constant. */
-const LOW_WATER = 0.95;
+class Queue {
+  oldest: CachedSlot | undefined;
+  newest: CachedSlot | undefined;
+  length = 0;
+  bytes = 0;
+
+  push(slot: CachedSlot, bytes: number): void {
+    slot.queue = this;
+    slot.bytes = bytes;
+    slot.older = this.newest;
+    if (this.newest === undefined) this.oldest = slot;
+    else this.newest.newer = slot;
+    this.newest = slot;
+    this.length += 1;
+    this.bytes += bytes;
+  }
+
+  /** Clears the links, because those of a dead slot in the old generation would keep young slots alive. */
+  remove(slot: CachedSlot): void {
+    const { older, newer } = slot;
+    if (older === undefined) this.oldest = newer;
+    else older.newer = newer;
+    if (newer === undefined) this.newest = older;
+    else newer.older = older;
+    slot.queue = slot.older = slot.newer = undefined;
+    this.length -= 1;
+    this.bytes -= slot.bytes;
+  }
+}
 
 export class SlotCache {
-  readonly #bytesMax: number;
-  /** The oldest first. */
-  readonly #slots = new Set<CachedSlot>();
-  #bytes = 0;
+  /** The budget. If it shrinks, `add` and `tidy` evict the excess in small steps. */
+  bytesMax: number;
+  readonly #kept = new Queue();
+  readonly #trial = new Queue();
+  #choice = 0;
+  #tidyCalls = 0;
+  /** The kept slots that the present round of `tidy` has yet to look at. */
+  #untidied = 0;
 
   constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
   }
 
-  /** Makes room first, so the new slot stays at least until the next one comes. */
-  add(slot: CachedSlot): void {
-    if (this.#bytes + slot.bytes > this.#bytesMax) this.#evict(LOW_WATER * this.#bytesMax - slot.bytes);
-    this.#slots.add(slot);
-    this.#bytes += slot.bytes;
+  get bytes(): number {
+    return this.#kept.bytes + this.#trial.bytes;
   }
 
-  delete(slot: CachedSlot): void {
-    if (this.#slots.delete(slot)) this.#bytes -= slot.bytes;
-  }
-
-  #evict(bytes: number): void {
-    for (const slot of this.#slots) {
-      if (this.#bytes <= bytes) return;
-      this.#slots.delete(slot);
-      if (slot.isUsed) this.#slots.add(slot);
-      else {
-        this.#bytes -= slot.bytes;
-        slot.forget();
-      }
-      slot.isUsed = false;
+  /** `roughBytes` stands for `weigh` during a trial. `wasKept`: the slot has only left the cache for a change. */
+  add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
+    const trial = this.#trial;
+    const before = this.bytes;
+    if (wasKept || this.#hasRoom(roughBytes)) this.#kept.push(slot, slot.weigh());
+    // A few bytes can decode to a large tree. Then the kept slots have shown that.
+    else trial.push(slot, Math.max(roughBytes, Math.floor(this.#kept.bytes / Math.max(1, this.#kept.length))));
+    for (let oldest = trial.oldest; oldest !== undefined && oldest !== slot; oldest = trial.oldest) {
+      if (trial.length <= TRIAL.slots && trial.bytes <= TRIAL.share * this.bytesMax) break;
+      this.#endTrial(oldest);
     }
+    this.#evictDownTo(Math.max(this.bytesMax, before - slot.bytes), slot);
+  }
+
+  /** The value of a slot in the cache has grown or shrunk. */
+  reweigh(slot: CachedSlot): void {
+    const before = this.bytes;
+    this.delete(slot);
+    this.#kept.push(slot, slot.weigh());
+    this.#evictDownTo(Math.max(this.bytesMax, before), slot);
+  }
+
+  /** The slot has let go of a part of its memory. */
+  lighten(slot: CachedSlot, bytes: number): void {
+    const freed = Math.min(bytes, slot.bytes);
+    slot.bytes -= freed;
+    if (slot.queue !== undefined) slot.queue.bytes -= freed;
+  }
+
+  /** Returns true if the slot had passed its trial. */
+  delete(slot: CachedSlot): boolean {
+    const { queue } = slot;
+    queue?.remove(slot);
+    return queue === this.#kept;
+  }
+
+  /** Called ten times a second, it evicts what was not used for a minute or two, and what is above the budget. */
+  tidy(): void {
+    const leastBytes = this.bytes - TIDY.bytes;
+    if (this.bytes > this.bytesMax) {
+      while (this.#trial.oldest !== undefined && this.bytes > leastBytes) this.#evict(this.#trial.oldest);
+      this.#evictDownTo(Math.max(this.bytesMax, leastBytes));
+    }
+    if (this.#trial.oldest !== undefined) this.#endTrial(this.#trial.oldest);
+    const callsLeft = TIDY.calls - (this.#tidyCalls++ % TIDY.calls);
+    if (callsLeft === TIDY.calls) this.#untidied = this.#kept.length;
+    for (let left = Math.floor(this.#untidied / callsLeft); left > 0 && this.bytes > leastBytes; left--) {
+      this.#untidied -= 1;
+      this.#advanceClock();
+    }
+  }
+
+  #hasRoom(bytes: number): boolean {
+    return this.#kept.length < KEPT_SLOTS_MAX && this.#kept.bytes + bytes <= (1 - TRIAL.share) * this.bytesMax;
+  }
+
+  #endTrial(slot: CachedSlot): void {
+    this.#choice = (this.#choice + GOLDEN_RATIO) % 1;
+    const isHot = slot.uses >= (slot.bytes < LARGE_BYTES ? HOT_USES : 1);
+    const isKept = isHot || this.#choice < KEPT_SHARE || this.#hasRoom(slot.bytes);
+    if (!isKept) {
+      this.#evict(slot);
+      return;
+    }
+    this.#trial.remove(slot);
+    if (!isHot) slot.uses = 0;
+    this.#kept.push(slot, slot.weigh());
+  }
+
+  #evictDownTo(bytes: number, spared?: CachedSlot): void {
+    const kept = this.#kept;
+    const least = spared?.queue === kept ? 1 : 0;
+    while (kept.length > least && (this.bytes > bytes || kept.length > KEPT_SLOTS_MAX)) this.#advanceClock(spared);
+  }
+
+  #advanceClock(spared?: CachedSlot): void {
+    const slot = this.#kept.oldest;
+    if (slot === undefined) return;
+    if (slot.uses === 0 && slot !== spared) {
+      this.#evict(slot);
+      return;
+    }
+    slot.uses = 0;
+    this.#kept.remove(slot);
+    this.#kept.push(slot, slot.bytes);
+  }
+
+  #evict(slot: CachedSlot): void {
+    slot.queue?.remove(slot);
+    slot.evict();
   }
 }

@@ -5,8 +5,9 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { ROW_KIND } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { MemoryTable } from "./memory-table.js";
-import type { Entry, Table } from "./port.js";
+import { ObjectTable } from "./object-table.js";
+import { type Entry, latin1Of, type Table } from "./port.js";
+import { RowTable } from "./row-table.js";
 import { SlotCache } from "./slot-cache.js";
 
 interface Opened {
@@ -42,8 +43,11 @@ async function onDisk(t: TestContext): Promise<Opened> {
 }
 
 const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
-  "in memory": () => inMemory(new MemoryTable(ROW_KIND, giveWay)),
-  "in memory, with costly hashes": () => inMemory(new MemoryTable({ ...ROW_KIND, hashCost: () => 1e4 }, giveWay)),
+  "of rows in memory": () => inMemory(new RowTable(ROW_KIND)),
+  "of objects in memory": () => {
+    const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) => ROW_KIND.hash(prefix, key, latin1Of(bytes));
+    return inMemory(new ObjectTable({ ...ROW_KIND, hashEncoded }, new SlotCache(50_000), giveWay));
+  },
   "on disk": onDisk,
 };
 
@@ -85,7 +89,8 @@ for (const [name, open] of Object.entries(KINDS)) {
         await hash,
         entries.reduce((sum, e) => (sum + ROW_KIND.hash(e.prefix, e.key, e.value)) | 0, 0),
       );
-      assert.deepEqual([view.length, Array.from(view, lineOf).sort()], [entries.length, entries.map(lineOf).sort()]);
+      const lines = Array.from(view, (entry) => lineOf({ ...entry, value: latin1Of(entry.value) }));
+      assert.deepEqual([view.length, lines.sort()], [entries.length, entries.map(lineOf).sort()]);
       view.close();
       for (const [prefix, values] of model) {
         assert.equal(opened.table().counts().get(prefix), values.size || undefined);

@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LogPins } from "./log-pins.js";
+
+const PATIENCE_MS = 1_000;
+
+/** Replica 2 is sent a snapshot at index 100. */
+function sending() {
+  const state = { nowMs: 0, last: 100, match: 0, isLeader: true, behind: [] as string[] };
+  const peer = { replicaId: 2, next: 0, state: "replicate", active: true, lastContactMs: 0 } as const;
+  const pins = new LogPins({
+    now: () => state.nowMs,
+    status: () => ({ last: state.last, peers: state.isLeader ? [{ ...peer, match: state.match }] : [] }),
+    patienceMs: () => PATIENCE_MS,
+    onBehind: (_, why) => state.behind.push(why),
+  });
+  pins.sending(2, 100);
+  /** The index up to which the leader compacts, a little more than its patience later. */
+  const later = (last: number, match: number): number => {
+    Object.assign(state, { nowMs: state.nowMs + PATIENCE_MS + 1, last, match });
+    return pins.bound(last - 10);
+  };
+  return { pins, state, later };
+}
+
+test("the log is kept however long the snapshot takes, and then follows a member that gains", () => {
+  const { pins, state, later } = sending();
+  assert.deepEqual([later(500, 0), later(1_000, 0)], [100, 100]);
+  pins.sent(2);
+  assert.deepEqual([later(1_100, 300), later(1_200, 700), later(1_300, 1_299)], [300, 700, 1_290]);
+  assert.deepEqual([later(1_400, 1_399), later(2_000, 1_399), state.behind], [1_390, 1_990, []]);
+});
+
+test("a member that is slower than the writes loses the log", () => {
+  const { pins, state, later } = sending();
+  later(1_000, 0);
+  pins.sent(2);
+  assert.deepEqual([later(1_100, 300), later(1_300, 400), later(1_400, 900)], [300, 1_290, 1_390]);
+  assert.deepEqual(state.behind, ["it does not gain on the log"]);
+});
+
+test("nothing is kept after the end of the leadership, or when the log needs its room", () => {
+  const [deposed, crowded] = [sending(), sending()];
+  deposed.pins.sent(2);
+  deposed.state.isLeader = false;
+  assert.equal(deposed.pins.bound(500), 500);
+  crowded.pins.clear("no room");
+  crowded.pins.advance(2, 200);
+  crowded.pins.sent(2);
+  assert.deepEqual([crowded.later(500, 0), crowded.state.behind], [490, ["no room"]]);
+});

@@ -1,0 +1,93 @@
+/**
+ * Keeps the entries that the receivers of snapshots need afterwards. Without them a receiver would need another
+ * snapshot, and a shard under steady writes might never be repaired.
+ *
+ * Invariant: the log is kept for a receiver while its snapshot is sent, and then while it gains on the log. The owner
+ * calls `clear` before such a log would refuse a write.
+ */
+import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import type { RaftStatus } from "../../raft/types.js";
+
+interface Pin {
+  /** The receiver has or gets all entries up to this one. */
+  index: Index;
+  /** The time at which it must have gained; Infinity while its snapshot is sent. */
+  untilMs: TimeMs;
+  /** The number of entries that it lacked when that time was set. */
+  gap: number;
+}
+
+export interface PinOwner {
+  now(): TimeMs;
+  status(): Pick<RaftStatus, "last" | "peers">;
+  /** The time in which a receiver must gain. */
+  patienceMs(): number;
+  /** A receiver has lost its entries, so it will need another snapshot. */
+  onBehind(to: ReplicaId, why: string): void;
+}
+
+export class LogPins {
+  readonly #owner: PinOwner;
+  readonly #pins = new Map<ReplicaId, Pin>();
+
+  constructor(owner: PinOwner) {
+    this.#owner = owner;
+  }
+
+  get isSending(): boolean {
+    for (const { untilMs } of this.#pins.values()) if (untilMs === Number.POSITIVE_INFINITY) return true;
+    return false;
+  }
+
+  /** A snapshot at this index is being sent. */
+  sending(to: ReplicaId, index: Index): void {
+    this.#pins.set(to, { index, untilMs: Number.POSITIVE_INFINITY, gap: 0 });
+  }
+
+  /** The stream has turned out to be of a later index. */
+  advance(to: ReplicaId, index: Index): void {
+    const pin = this.#pins.get(to);
+    if (pin !== undefined) pin.index = index;
+  }
+
+  sent(to: ReplicaId): void {
+    const pin = this.#pins.get(to);
+    if (pin !== undefined) this.#expectGain(pin, this.#owner.status().last);
+  }
+
+  delete(to: ReplicaId): void {
+    this.#pins.delete(to);
+  }
+
+  clear(why: string): void {
+    for (const to of this.#pins.keys()) this.#owner.onBehind(to, why);
+    this.#pins.clear();
+  }
+
+  /** Limits a compaction to `compactTo`. */
+  bound(compactTo: Index): Index {
+    if (this.#pins.size === 0) return compactTo;
+    const { last, peers } = this.#owner.status();
+    let bound = compactTo;
+    for (const [to, pin] of this.#pins) {
+      const match = peers.find(({ replicaId }) => replicaId === to)?.match;
+      const isSent = pin.untilMs !== Number.POSITIVE_INFINITY;
+      const isDue = this.#owner.now() > pin.untilMs;
+      pin.index = Math.max(pin.index, match ?? 0);
+      if (isSent && (match === undefined || match >= last)) this.#pins.delete(to);
+      else if (isDue && last - pin.index >= pin.gap) {
+        this.#pins.delete(to);
+        if (pin.index < compactTo) this.#owner.onBehind(to, "it does not gain on the log");
+      } else {
+        if (isDue) this.#expectGain(pin, last);
+        bound = Math.min(bound, pin.index);
+      }
+    }
+    return bound;
+  }
+
+  #expectGain(pin: Pin, last: Index): void {
+    pin.untilMs = this.#owner.now() + this.#owner.patienceMs();
+    pin.gap = last - pin.index;
+  }
+}

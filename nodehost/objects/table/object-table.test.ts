@@ -1,0 +1,169 @@
+/** A table of objects gives the same values, views and hashes with any budget, and knows what it takes. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { objectKind, ROW_KIND, Stored } from "../state/stored-object.js";
+import { ObjectTable } from "./object-table.js";
+import { RowTable } from "./row-table.js";
+import { SlotCache } from "./slot-cache.js";
+
+const MIB = 1024 * 1024;
+const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));
+
+function open(cacheBytes: number) {
+  const [cache, kind] = [new SlotCache(cacheBytes), objectKind()];
+  const calls = { decode: 0, encode: 0 };
+  const counting: typeof kind = {
+    ...kind,
+    decode(...args) {
+      calls.decode += 1;
+      return kind.decode(...args);
+    },
+    encode(value) {
+      calls.encode += 1;
+      return kind.encode(value);
+    },
+  };
+  return { cache, calls, table: new ObjectTable(counting, cache, async () => {}) };
+}
+
+/** `size` is the bound that the changes of the object have added up to. */
+function storedOf(key: string, state: Tree, size = encodeWith(state, "", EXACT).length): Stored {
+  return new Stored({ type: "a", key, revision: 1, version: 1, size }, state);
+}
+
+function put(table: ObjectTable<Stored>, key: string, state: Tree, size?: number): void {
+  table.set("a", key, storedOf(key, state, size));
+}
+
+function assertNear(bytes: number, expected: number): void {
+  assert.ok(Math.abs(bytes - expected) < 0.1 * expected, `${bytes}, expected about ${expected}`);
+}
+
+const STATES: readonly ((n: number) => Tree)[] = [
+  (n) => ({ z: n, 7: -0, a: undefined, 3: [1.5, null] }),
+  (n) => ({ text: "é😀\ud800".repeat(n), at: new Date(n), big: -BigInt(n) }),
+  (n) => ({ map: new Map([[n, new Set(["b", "a"])]]), dictionary: Object.assign(Object.create(null), { y: 1, x: 2 }) }),
+  (n) => Object.assign(new Array(n + 2), { [n]: "after holes" }),
+  (n) => ({ bytes: new Uint8Array(40 * n).fill(n) }),
+  (n) => ({ text: "語".repeat(20 * n) }),
+];
+
+for (const cacheBytes of [0, 20_000, 64 * MIB]) {
+  test(`with a budget of ${cacheBytes} bytes it agrees with a Map, and its views and hashes keep their moment`, async () => {
+    const { table, cache } = open(cacheBytes);
+    const [random, model, kind] = [seededRandom(1), new Map<string, Stored>(), objectKind()];
+    const lineOf = (key: string, bytes: Uint8Array): string => `${key} ${Buffer.from(bytes).toString("hex")}`;
+    for (let round = 0; round < 20; round++) {
+      const [before, view, hash] = [new Map(model), table.view(), table.hash()];
+      for (let step = 0; step < 300; step++) {
+        const [key, choice] = [`${random.int(200)}`, random.int(10)];
+        const stored = storedOf(key, STATES[random.int(STATES.length)]?.(random.int(60)) ?? {});
+        if (choice < 3) {
+          const [found, expected] = [table.get("a", key)?.state, model.get(key)?.state];
+          assert.deepEqual([found, Object.keys(found ?? {})], [expected, Object.keys(expected ?? {})]);
+        } else if (choice < 5) assert.equal(table.delete("a", key), model.delete(key));
+        else if (choice < 9) assert.equal(table.set("a", key, stored), model.size < model.set(key, stored).size);
+        else cache.tidy();
+      }
+      const expected = [...before].map(([key, stored]) => lineOf(key, kind.encode(stored)));
+      assert.deepEqual(Array.from(view, ({ key, value }) => lineOf(key, value)).sort(), expected.sort());
+      assert.equal(
+        await hash,
+        [...before].reduce((sum, [key, stored]) => (sum + kind.hash("a", key, stored)) | 0, 0),
+      );
+      assert.deepEqual(table.keys("a", {}, 1_000), [...model.keys()].sort());
+    }
+    for (const key of model.keys()) table.delete("a", key);
+    assert.deepEqual([cache.bytes, ...Object.values(table.footprint)], [0, 0, 0, 0, 0]);
+  });
+}
+
+test("loading, saving and hashing decode nothing, and an object in use is not encoded at each change", async () => {
+  const { table, calls } = open(MIB);
+  const kind = objectKind();
+  for (let n = 0; n < 100; n++)
+    table.load({ prefix: "a", key: `${n}`, value: kind.encode(storedOf(`${n}`, { n })) }, 0);
+  assert.equal([...table.view()].length, 100);
+  await table.hash();
+  assert.deepEqual(calls, { decode: 0, encode: 0 });
+  for (let n = 0; n < 1_000; n++) put(table, "7", { n, was: table.get("a", "7")?.revision }, 10 + 4 * n);
+  assert.ok(calls.decode === 1 && calls.encode <= 20, JSON.stringify(calls));
+});
+
+test("a scan of far more objects than the cache holds leaves the hot ones decoded", () => {
+  const { table, calls, cache } = open(MIB);
+  const hot = times(500, (n) => `hot ${n}`);
+  for (const key of [...hot, ...times(50_000, String)]) put(table, key, { key });
+  for (let round = 0; round < 100; round++) for (const key of hot) table.get("a", key);
+  for (let n = 0; n < 20_000; n++) table.get("a", `${n}`);
+  calls.decode = 0;
+  for (const key of hot) table.get("a", key);
+  assert.equal(calls.decode, 0);
+  assert.ok(cache.bytes <= MIB);
+});
+
+test("objects that are not used are encoded within two minutes, and a smaller budget is met in steps", () => {
+  const { table, cache } = open(200 * MIB);
+  for (let n = 0; n < 300; n++) put(table, `${n}`, { items: times(1_000, (i) => ({ i })) });
+  const full = cache.bytes;
+  cache.bytesMax = full / 4;
+  cache.tidy();
+  assert.ok(cache.bytes < full && cache.bytes > full / 4, `${cache.bytes} of ${full}`);
+  const { state } = table.get("a", "299") ?? assert.fail();
+  for (let call = 0; call < 1_200; call++) {
+    cache.tidy();
+    assert.equal(table.get("a", "299")?.state, state);
+  }
+  assertNear(cache.bytes, full / 300);
+});
+
+test("an object whose string would take more heap stays a tree, whether it is evicted or loaded", () => {
+  for (const [state, heapBytes, outsideBytes] of [
+    [{ bytes: new Uint8Array(900_000) }, 600, 900_000],
+    [{ text: "語".repeat(100_000) }, 200_000, 0],
+  ] as const) {
+    const [changed, loaded] = [open(0), open(0)];
+    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT)) as Tree);
+    changed.cache.tidy();
+    for (const entry of changed.table.view()) loaded.table.load(entry, heapBytes);
+    for (const { table, cache } of [changed, loaded]) {
+      const { footprint } = table;
+      assert.ok(Math.abs(footprint.heapBytes - heapBytes) < 600, `${footprint.heapBytes}`);
+      assert.deepEqual([footprint.outsideBytes, table.get("a", "k")?.state, cache.bytes], [outsideBytes, state, 0]);
+    }
+  }
+});
+
+test("texts of medium size count the gaps that they leave in pages", () => {
+  const { table } = open(0);
+  for (let n = 0; n < 10; n++) put(table, `${n}`, { text: "x".repeat(90_000) });
+  assertNear(table.footprint.heapBytes + table.footprint.gapBytes, 10 * 128 * 1024);
+});
+
+test("objects that change often count with their real size", () => {
+  for (const cacheBytes of [0, 64 * MIB]) {
+    const { table, cache } = open(cacheBytes);
+    for (let i = 0; i < 5_000; i++) put(table, `${10_000 + i}`, { text: "x".repeat(i < 2_500 ? 500 : 1_500) }, MIB);
+    cache.tidy();
+    assertNear(table.footprint.encodedBytes, 5_000_000);
+  }
+});
+
+test("an object that grows while it is in use counts with its size", () => {
+  const { table } = open(64 * MIB);
+  for (let n = 1; n <= 1_000; n++) put(table, "k", { text: "x".repeat(100 * n) });
+  assert.ok(table.footprint.encodedBytes > 85_000, `${table.footprint.encodedBytes}`);
+});
+
+test("rows count with their keys, as they are set, replaced and deleted", () => {
+  const table = new RowTable(ROW_KIND);
+  table.set("rows", "ab", "x".repeat(2_000_000));
+  table.set("rows", "c", "xyz");
+  table.set("timers", "d", "");
+  assert.equal(table.footprint.encodedBytes, 2_000_007);
+  table.set("rows", "ab", "x");
+  table.delete("rows", "c");
+  assert.equal(table.footprint.encodedBytes, 4);
+});

@@ -1,0 +1,60 @@
+/** The state machine of objects of the release before and that of today apply the same entries, with any budget. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
+import { findIn } from "../../shared/objects/find.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
+import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
+import { seedsOf } from "../kit/volume.js";
+import { oldBuild, PREVIOUS } from "./old-build.js";
+
+const giveWay = async (): Promise<void> => {};
+const file = join((await oldBuild(PREVIOUS)).home, "dist/nodehost/objects/state/machine.js");
+const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
+
+const MACHINES = [
+  () => new OldMachine(2, new Map(), { giveWay }),
+  () => new ObjectMachine(2, new Map(), { giveWay, cache: new SlotCache(0) }),
+  () => new ObjectMachine(2, new Map(), { giveWay, cache: new SlotCache(4_000) }),
+];
+
+async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
+}
+
+for (const seed of seedsOf(3, 40)) {
+  test(`both give the same results, hashes and snapshots, and restore each other's: seed ${seed}`, async (t) => {
+    const shards = new ObjectShards([boxOf(1)]);
+    shards.level = FEATURE_LEVEL;
+    const leader = shards.machine();
+    let followers = MACHINES.map((make) => make());
+    const update = leader.update.bind(leader);
+    t.mock.method(leader, "update", (entries: Parameters<typeof update>[0]) => {
+      const results = update(entries);
+      for (const follower of followers) assert.deepEqual(follower.update(entries), results);
+      return results;
+    });
+    const subject: Subject = {
+      call: (key, name, ...args) => shards.call(key, name, args),
+      find: (index, options) =>
+        all(findIn([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
+      keys: async () => leader.keys("box", undefined, 100),
+    };
+    const model = new DataModel(seed);
+    for (let round = 0; round < 12; round++) {
+      await model.runPrograms(subject, 20, false);
+      const snapshots = await Promise.all(followers.map(snapshotOf));
+      const expected = [await leader.getHash(), Buffer.concat(await snapshotOf(leader))];
+      for (const [at, follower] of followers.entries())
+        assert.deepEqual([await follower.getHash(), Buffer.concat(snapshots[at] ?? [])], expected);
+      followers = MACHINES.map((make) => make());
+      for (const [at, follower] of followers.entries())
+        await follower.recoverFromSnapshot(streamOf(snapshots.at(at - 1) ?? []), new AbortController().signal);
+    }
+    await model.checkAll(subject);
+  });
+}
