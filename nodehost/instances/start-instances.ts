@@ -1,5 +1,6 @@
 /** Runs several hosts of an application on one machine, each in a process of its own, so that they use all cores. */
 import type { Logger } from "../../shared/env/env.js";
+import { warnOfHeaps } from "../../shared/env/heap.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { instancesForCores, Supervisor, startChild } from "../../shared/instances/index.js";
@@ -60,10 +61,12 @@ export function startInstances(options: InstancesOptions): Instances {
       `count is ${count}, expected "auto" or an integer from 1 to ${COUNT_MAX}`,
     );
   }
+  const env = createRealEnv(logger === undefined ? {} : { logger });
+  warnOfHeaps(count, env.logger);
   const supervisor = new Supervisor({
     count,
     data: module.href,
-    env: createRealEnv(logger === undefined ? {} : { logger }),
+    env,
     startChild: (instance, listener) => startChild(PROGRAM, instance, listener),
   });
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { eventually } from "../../test/kit/wait.js";
-import { oldGenerationBytes, realHeap } from "./heap.js";
+import { oldGenerationBytes, realHeap, warnOfHeaps } from "./heap.js";
 
 const MIB = 2 ** 20;
 
@@ -21,6 +21,17 @@ test("flags of the young generation do not change the limit", () => {
   const exact = limit("--max-semi-space-size=64");
   assert.equal(limit("--max-semi-space-size=8"), exact);
   assert.ok(limit() <= exact && limit() >= 0.89 * exact, `${limit()} of ${exact}`);
+});
+
+test("hosts whose heaps add up to more than the memory get a warning with a size that fits", () => {
+  const process = { limitBytes: () => 8_192 * MIB, residentBytes: () => 0 };
+  const texts: string[] = [];
+  const logger = { warn: (_: object, text: string) => void texts.push(text) };
+  for (const count of [1, 2, 3]) warnOfHeaps(count, logger, { ...realHeap, limitBytes: () => 4_096 * MIB, process });
+  assert.deepEqual(
+    texts.map((text) => text.split("=").at(-1)),
+    ["2048"],
+  );
 });
 
 test("a requested collection measures a heap that has become emptier", async (t) => {

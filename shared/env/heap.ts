@@ -4,11 +4,13 @@ import { totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
 import { measureMemory } from "node:vm";
 import { resourceLimits } from "node:worker_threads";
-import type { Heap } from "./env.js";
+import type { Heap, Logger } from "./env.js";
 
 const MIB = 1024 * 1024;
 /** Without flags, the old generation has at least this part of both generations. */
 const OLD_SHARE = 0.9;
+/** The share of the memory that old generations may have together. A process needs the rest. */
+const HEAPS_SHARE = 0.75;
 /** The young generation has three semi-spaces. Without a flag, V8 chooses their size, up to this one. */
 const SEMI_SPACES = 3;
 const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
@@ -36,7 +38,7 @@ function oldSpacesBytes(field: "space_used_size" | "space_size"): number {
 const usedBytes = (): number => oldSpacesBytes("space_used_size");
 
 /** Without a limit, Node gives 0, undefined or a huge number, depending on its version. */
-export function memoryLimitBytes(): number {
+function memoryLimitBytes(): number {
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 }
 
@@ -101,3 +103,17 @@ export const realHeap: Heap = {
     };
   },
 };
+
+/**
+ * V8 gives each process the heap of a lone one. If several fill the memory first, the kernel ends one of them before any
+ * refuses a write. `count` processes inherit the flags of this one.
+ */
+export function warnOfHeaps(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
+  const [heapMib, memoryMib] = [heap.limitBytes() / MIB, (heap.process?.limitBytes() ?? Number.POSITIVE_INFINITY) / MIB];
+  if (count < 2 || count * heapMib <= memoryMib) return;
+  const fitting = Math.floor((HEAPS_SHARE * memoryMib) / count);
+  logger.warn(
+    { hosts: count, heapMib: Math.round(heapMib), memoryMib: Math.round(memoryMib) },
+    `the heaps of the hosts add up to more than the memory: set NODE_OPTIONS=--max-old-space-size=${fitting}`,
+  );
+}

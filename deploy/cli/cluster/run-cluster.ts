@@ -8,6 +8,7 @@ import { MasterClient } from "../../../shared/client/index.js";
 import { portAbove } from "../../../shared/codec/host-port.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
+import { warnOfHeaps } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
@@ -71,6 +72,7 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
     await claimDirectory(data, settings);
     await untilVacated(data, machine.stopMs);
     const count = await countInstances(settings.host);
+    warnOfHeaps(count, logger);
     await startNats(machine);
     const master = startMaster(machine);
     await Promise.all([startHosts(machine, count), master.then(() => grow(machine))]);

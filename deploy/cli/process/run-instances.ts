@@ -3,6 +3,7 @@
  * ready lines; the hosts write their logs themselves. No host outlives this process.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
+import { warnOfHeaps } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import {
   instanceAddress,
@@ -38,10 +39,12 @@ export async function runInstances(
   const limitMs = values.shutdownTimeout + EXIT_MS;
   return await life.run(limitMs + EXIT_MS, async () => {
     const input: InstanceInput = { json: output.json, values, hasNats };
+    const logger = loggerOf(output, values.logLevel);
+    warnOfHeaps(count, logger);
     const supervisor = new Supervisor({
       count,
       data: input,
-      env: createRealEnv({ logger: loggerOf(output, values.logLevel) }),
+      env: createRealEnv({ logger }),
       startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener),
       onReady: (line) => output.line(String(line)),
     });
