@@ -265,6 +265,7 @@ export const LOG: readonly Mutant[] = [
     find: "      .filter((b) => b.first < from)\n",
     replace: "",
     invariant: "entries that a later update removes are still written (W1)",
+    seed: ["simulation", 324],
   },
   {
     id: "wal-full-disk-forgets",

@@ -68,7 +68,7 @@ test("files named in documents exist", () => {
 test("npm scripts named in documents exist", () => {
   const { scripts }: { scripts: Record<string, string> } = JSON.parse(read("package.json"));
   for (const path of documents) {
-    for (const [, name = ""] of read(path).matchAll(/\bnpm run ([a-z:-]+)/g)) {
+    for (const [, name = ""] of read(path).matchAll(/\bnpm run ([a-z0-9:-]+)/g)) {
       assert.ok(scripts[name] !== undefined, `${path}: npm run ${name}`);
     }
   }
