@@ -1,8 +1,9 @@
 /** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ESTIMATE_BYTES, SPLIT_LOAD } from "../../shared/objects/port.js";
+import { SPLIT_LOAD } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
+import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import { type MeteredReplica, ShardLoads } from "./shard-loads.js";
 
 function rig(onDisk = false) {

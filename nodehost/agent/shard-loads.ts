@@ -6,9 +6,10 @@
  * steadily used shards add no rows to the reports.
  */
 import type { Env } from "../../shared/env/env.js";
-import { ESTIMATE_BYTES, SPLIT_LOAD } from "../../shared/objects/port.js";
+import { SPLIT_LOAD } from "../../shared/objects/port.js";
 import type { ShardLoad, SplitLoad } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
+import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
 import type { MachineSizes } from "./machine-sizes.js";
 

@@ -103,9 +103,6 @@ export interface ObjectListing {
 /** Marks the state machine of an object shard, for code that does not load objects. */
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
-/** The method of an object shard that estimates the size of its objects and rows. */
-export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
-
 /** The method of an object shard that returns its `SplitLoad`. */
 export const SPLIT_LOAD = Symbol.for("drumline.splitLoad");
 

@@ -13,13 +13,17 @@ const DISK_SUFFIX = ":disk";
 /** The property of an app that has the factory of its machines on disk. */
 export const CREATE_ON_DISK = Symbol.for("drumline.createOnDisk");
 
+/** The method of an object shard, and of `kv-disk`, that estimates the size of its data. */
+export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
+
 /**
  * The method of a state machine of Drumline that adds up the commands which it has applied. It gives their cost in a
  * replay, as the size of a snapshot that takes as long to load.
  */
 export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 
-export interface Replayer {
+export interface SizedMachine {
+  [ESTIMATE_BYTES]?(): number;
   [REPLAY_BYTES]?(): number;
 }
 

@@ -9,8 +9,7 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
-import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
-import { REPLAY_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";

@@ -5,11 +5,10 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { REPLAY_BYTES, type Replayer } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_BYTES, type SizedMachine } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
@@ -119,14 +118,17 @@ export class Snapshotter {
     return isLong;
   }
 
+  get #machine(): SizedMachine {
+    return this.#replica.rsm.machine ?? {};
+  }
+
   /** 0 for the machines of applications. */
   get #replayBytes(): number {
-    return (this.#replica.rsm.machine as Replayer | undefined)?.[REPLAY_BYTES]?.() ?? 0;
+    return this.#machine[REPLAY_BYTES]?.() ?? 0;
   }
 
   get #logBytesMax(): number {
-    const machine: { [ESTIMATE_BYTES]?(): number } = this.#replica.rsm.machine ?? {};
-    return Math.max(LIMITS.snapshotLogBytesMin, machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
+    return Math.max(LIMITS.snapshotLogBytesMin, this.#machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
   }
 
   /** Begins to count the log anew. Returns the mean `REPLAY_BYTES` of an entry since the last call. */

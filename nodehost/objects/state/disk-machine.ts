@@ -8,7 +8,7 @@
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { ESTIMATE_BYTES } from "../../../shared/objects/port.js";
+import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
