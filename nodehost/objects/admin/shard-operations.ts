@@ -400,6 +400,8 @@ function pageOf(machine: ShardMachine, page: ExportPage): EncodedRecord[] {
     };
     records.push(record);
     bytes += state.length + key.length + sizeOfParts(record);
+    // Finding out that a collection is too large for its record can take reading a whole page of rows.
+    if (collections.some(({ isLarge }) => isLarge)) bytes += PAGE.bytes;
   }
   return records;
 }
