@@ -264,10 +264,11 @@ test("ShardClient: an abort before anything was sent is reported as having no ef
   assert.equal(good.calls.length, 0);
 });
 
-test("a stream that a proxy resets is a lost connection, not a canceled call", async (t) => {
+test("a stream that a proxy resets is a lost connection, whatever the code of the reset", async (t) => {
   const host = await fakeHost(t, async () => Uint8Array.of(7));
   const upstream = http2.connect(`http://${host.address}`).on("error", () => {});
   const proxy = http2.createServer().listen(0, "127.0.0.1");
+  let resetCode = 0;
   // It lets the host's greeting pass, and resets the stream at the first call.
   proxy.on("stream", (stream, headers) => {
     const request = upstream.request(headers).on("error", () => {});
@@ -275,12 +276,15 @@ test("a stream that a proxy resets is a lost connection, not a canceled call", a
       stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
       stream.write(greeting);
     });
-    stream.once("data", () => stream.close(http2.constants.NGHTTP2_CANCEL));
+    stream.on("error", () => {}).once("data", () => stream.close(resetCode));
   });
   t.after(() => proxy.close());
   await once(proxy, "listening");
   const client = new HostClient(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
   t.after(() => client.close());
-  await assert.rejects(client.propose(SHARD, Uint8Array.of(1)), code("DL_ERR_UNREACHABLE", "unknown"));
-  await assert.rejects(client.info(), code("DL_ERR_UNREACHABLE"));
+  const { NGHTTP2_CANCEL, NGHTTP2_PROTOCOL_ERROR, NGHTTP2_INTERNAL_ERROR, NGHTTP2_ENHANCE_YOUR_CALM } = http2.constants;
+  for (resetCode of [NGHTTP2_CANCEL, NGHTTP2_PROTOCOL_ERROR, NGHTTP2_INTERNAL_ERROR, NGHTTP2_ENHANCE_YOUR_CALM]) {
+    await assert.rejects(client.propose(SHARD, Uint8Array.of(1)), code("DL_ERR_UNREACHABLE", "unknown"));
+    await assert.rejects(client.info(), code("DL_ERR_UNREACHABLE", "unknown"));
+  }
 });

@@ -138,15 +138,22 @@ export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
   return error.outcome === outcome ? error : copyError(error, { outcome });
 }
 
+/**
+ * grpc-js gives most resets the status of its own failures or of its size limit, and drops their HTTP/2 code. Only
+ * these texts tell them apart. `package.json` pins the version, and `client.test.ts` fails if they change.
+ */
+const RESET = /^(Received RST_STREAM|Bandwidth exhausted)/;
+
 /** Converts errors without a trailer: of the connection, the deadline, or a server that is not Drumline. */
 function withoutTrailer(error: ServiceError): OpError {
   const options = { cause: error };
+  // A proxy may reset a stream, and Node reports some closed sockets in this way.
+  if (error.code === status.CANCELLED || RESET.test(error.details)) {
+    return new OpError("DL_ERR_UNREACHABLE", "the stream was reset", options);
+  }
   switch (error.code) {
     case status.DEADLINE_EXCEEDED:
       return new OpError("DL_ERR_TIMEOUT", undefined, options);
-    case status.CANCELLED:
-      // A proxy may reset a stream, and Node reports some closed sockets in this way.
-      return new OpError("DL_ERR_UNREACHABLE", "the stream was reset", options);
     case status.UNIMPLEMENTED:
       return new OpError("DL_ERR_NOT_IMPLEMENTED", error.details, options);
     case status.INTERNAL:
