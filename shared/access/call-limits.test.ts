@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, createServer } from "node:http2";
+import { connect as connectSocket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import {
@@ -242,4 +243,18 @@ test("a client grants the same window", async (t) => {
   const [session] = await once(server, "session");
   const [settings] = await once(session, "remoteSettings");
   assert.equal(settings.initialWindowSize, 8 * MIB);
+});
+
+test("a client that answers no ping is disconnected after three minutes", async (t) => {
+  const { address } = await start(t);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const socket = connectSocket(Number(new URL(address).port), "127.0.0.1").on("error", () => {});
+  t.after(() => socket.destroy());
+  const closed = new Promise((resolve) => socket.once("close", resolve));
+  // The preface of HTTP/2, and empty settings.
+  socket.write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0", "latin1");
+  await once(socket, "data");
+  socket.resume();
+  for (const ms of [60_000, 120_000]) t.mock.timers.tick(ms);
+  await closed;
 });

@@ -1,6 +1,6 @@
 /**
  * Applies the memory limits of CallMemory to the calls of a gRPC server, and disconnects clients that do not read their
- * answers.
+ * answers or have vanished.
  *
  * grpc-js only limits single messages, and decompresses requests before an interceptor gets them. So this file uses
  * members of its innermost call object that have no public type. `package.json` pins the version, and
@@ -23,6 +23,11 @@ const TAKEN_BYTES_MIN = 64 * 1024;
 const IDLE_MS = 300_000;
 /** Maximum number of connections without a call. Beyond it, the one that has been idle longest is closed. */
 const IDLE_MAX = 4_096;
+/**
+ * The watches of a client whose machine has vanished would count against the limits for ever. The time for the answer is
+ * long, because a ping waits behind large answers on a slow line.
+ */
+const KEEPALIVE = { "grpc.keepalive_time_ms": 60_000, "grpc.keepalive_timeout_ms": 120_000 } as const;
 
 interface InnermostCall {
   readonly stream: ServerHttp2Stream;
@@ -64,7 +69,7 @@ export class CallLimits {
   serverOptions(guarded: ServerOptions = {}): ServerOptions {
     // Only the first interceptor gets the innermost call object.
     const interceptors = [this.#interceptor, ...(guarded.interceptors ?? [])];
-    return { ...guarded, "grpc.max_connection_idle_ms": IDLE_MS, interceptors };
+    return { ...guarded, ...KEEPALIVE, "grpc.max_connection_idle_ms": IDLE_MS, interceptors };
   }
 
   /** Sets the window of each connection of a server that is bound, and limits the number of idle connections. */
