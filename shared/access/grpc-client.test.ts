@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { TestCa } from "../../test/kit/certificates.js";
-import { HANG_MS } from "../../test/kit/wait.js";
+import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { MasterClient } from "../client/index.js";
 import { askHost } from "../client/port.js";
 import { Access } from "./client.js";
@@ -19,7 +19,7 @@ async function frozenServer(t: TestContext) {
     t.after(() => socket.destroy());
     const closed = new Promise((resolve) => socket.on("error", () => {}).once("close", resolve));
     await once(socket, "data");
-    return { closed };
+    return { closed, socket };
   });
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, greeted };
 }
@@ -57,4 +57,32 @@ test("a question to a silent host leaves no socket in a TLS handshake", { timeou
   const { closed } = await greeted;
   abort.abort();
   await Promise.all([closed, asked]);
+});
+
+test("the time for the answer to a keepalive begins anew while data arrives", { timeout: HANG_MS }, async (t) => {
+  const { address, greeted } = await frozenServer(t);
+  const access = new Access({});
+  const options = { "grpc.keepalive_time_ms": 1, "grpc.keepalive_timeout_ms": HANG_MS };
+  const { credentials } = access.channel(address);
+  access.channel = () => ({ credentials, options });
+  const sample = setTimeout(() => {});
+  const refresh = t.mock.method(Object.getPrototypeOf(sample) as NodeJS.Timeout, "refresh");
+  const extensions = () => refresh.mock.calls.filter((call) => Object(call.this)._idleTimeout === HANG_MS).length;
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const client = new GrpcClient(address, access);
+  t.after(() => client.destroy());
+  client.getChannel().getConnectivityState(true);
+  const { socket } = await greeted;
+  let received = "";
+  socket.on("data", (bytes: Buffer) => (received += bytes.toString("hex")));
+  // Frames of HTTP/2: empty settings, the head of a ping, and 4 KiB of a type that clients ignore.
+  socket.write("000000040000000000", "hex");
+  await eventually("the client pings", () => received.includes("000008060000000000"));
+  t.mock.timers.tick(1_000);
+  assert.equal(extensions(), 0);
+  const hasMoved = client.watchLine();
+  socket.write(`001000fa0000000000${"00".repeat(4096)}`, "hex");
+  await eventually("the data has arrived", hasMoved);
+  t.mock.timers.tick(1_000);
+  assert.equal(extensions(), 1);
 });

@@ -3,18 +3,41 @@
  * even when the channel is closed. So a vanished machine would keep a finished program alive for two minutes, one that
  * is frozen in the TLS handshake for good, and after a long outage the kernel would try to connect only once a minute.
  *
- * This file uses members of grpc-js that have no public type. `package.json` pins the version, and
- * `grpc-client.test.ts` fails if they change.
+ * The sockets also show whether bytes move while no message is complete, which tells a slow line from a dead one.
+ *
+ * This file uses members of grpc-js and of Node's sockets that have no public type. `package.json` pins the version of
+ * grpc-js, and `grpc-client.test.ts` fails if they change.
  */
+import type { ClientHttp2Session } from "node:http2";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
 import { type ChannelOptions, Client, connectivityState } from "@grpc/grpc-js";
 import { CHANNEL_OPTIONS } from "../wire/channel.js";
 import type { Access } from "./client.js";
 
 const CONNECT_MS = 10_000;
+/** Less than this between two looks may be the pings and settings of a proxy whose host is dead. */
+const MOVED_BYTES_MIN = 1024;
+/** Time between two looks at the line while a keepalive waits for its answer. */
+const LOOK_MS = 1_000;
+
+/** The counters of a socket's handle. `writeQueueSize` is the part of `bytesWritten` that the kernel has not taken. */
+interface Counters {
+  readonly bytesRead: number;
+  readonly bytesWritten: number;
+  readonly writeQueueSize: number;
+}
+
+const UNUSED: Counters = { bytesRead: 0, bytesWritten: 0, writeQueueSize: 0 };
+
+interface Transport {
+  readonly session: { ping(done: Parameters<ClientHttp2Session["ping"]>[1]): boolean };
+  /** While a ping is under way, the timer that ends the connection. */
+  readonly keepaliveTimer: NodeJS.Timeout | null;
+}
 
 interface Connector {
   tcpConnect(address: NetConnectOpts, options: ChannelOptions): Promise<Socket>;
+  createSession(...parts: unknown[]): Promise<Transport>;
 }
 
 interface SubchannelPool {
@@ -22,7 +45,9 @@ interface SubchannelPool {
 }
 
 export class GrpcClient extends Client {
-  readonly #sockets = new Set<Socket>();
+  /** The open sockets, with their counters at the last look. */
+  readonly #sockets = new Map<Socket, Counters>();
+  #movedBytes = 0;
   #isDestroyed = false;
 
   /** Connects at the first call. */
@@ -35,15 +60,53 @@ export class GrpcClient extends Client {
     pool.getOrCreateSubchannel = (...parts) => {
       const subchannel = create(...parts);
       const { connector } = subchannel;
-      const { tcpConnect } = Object.getPrototypeOf(connector) as Connector;
+      const { tcpConnect, createSession } = Object.getPrototypeOf(connector) as Connector;
       connector.tcpConnect = (target, options) =>
         "grpc.http_connect_target" in options ? tcpConnect.call(connector, target, options) : this.#connect(target);
+      connector.createSession = async (...given) => this.#keepWhileMoving(await createSession.apply(connector, given));
       return subchannel;
     };
   }
 
   get isConnected(): boolean {
     return this.getChannel().getConnectivityState(false) === connectivityState.READY;
+  }
+
+  /** Returns a function that says whether the other side has sent or taken data since its previous call. */
+  watchLine(): () => boolean {
+    let before = this.#countMoved();
+    return () => {
+      const moved = this.#countMoved() - before;
+      before += moved;
+      return moved >= MOVED_BYTES_MIN;
+    };
+  }
+
+  #countMoved(): number {
+    for (const [socket, last] of this.#sockets) {
+      const { bytesRead, bytesWritten, writeQueueSize }: Counters = Reflect.get(socket, "_handle") ?? last;
+      this.#movedBytes += bytesRead - last.bytesRead;
+      // The kernel takes data for a dead peer, too. Only once its buffer is full does that need acknowledgements.
+      if (last.writeQueueSize > 0)
+        this.#movedBytes += bytesWritten - writeQueueSize - (last.bytesWritten - last.writeQueueSize);
+      this.#sockets.set(socket, { bytesRead, bytesWritten, writeQueueSize });
+    }
+    return this.#movedBytes;
+  }
+
+  /** A ping and its answer wait behind the data that was written before them, so their time runs only while none moves. */
+  #keepWhileMoving(transport: Transport): Transport {
+    const { session } = transport;
+    const ping = session.ping.bind(session);
+    session.ping = (done) => {
+      const hasMoved = this.watchLine();
+      const looks = setInterval(() => hasMoved() && transport.keepaliveTimer?.refresh(), LOOK_MS).unref();
+      return ping((...result) => {
+        clearInterval(looks);
+        done(...result);
+      });
+    };
+    return transport;
   }
 
   /** Lets open calls finish, and gives up a connection that is not established yet. */
@@ -56,7 +119,7 @@ export class GrpcClient extends Client {
   destroy(): void {
     super.close();
     this.#isDestroyed = true;
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
   }
 
   #connect(address: NetConnectOpts): Promise<Socket> {
@@ -64,7 +127,7 @@ export class GrpcClient extends Client {
       if (this.#isDestroyed) throw new Error("the channel is closed");
       const socket = connect({ ...address, timeout: CONNECT_MS });
       const giveUp = (): void => void socket.destroy(new Error(`no answer within ${CONNECT_MS} ms`));
-      this.#sockets.add(socket);
+      this.#sockets.set(socket, UNUSED);
       socket.once("timeout", giveUp).once("error", reject);
       socket.once("connect", () => resolve(socket.setTimeout(0).off("timeout", giveUp)));
       socket.once("close", () => {

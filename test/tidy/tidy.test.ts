@@ -134,6 +134,7 @@ const REAL_TIME = new Map([
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/client/shards/attempts.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/call-stream.ts", "runs in applications, over real connections"],
+  ["shared/access/grpc-client.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/host-link.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/host-order.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/open-calls.ts", "runs in applications, over real connections"],

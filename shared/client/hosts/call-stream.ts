@@ -354,7 +354,8 @@ export class CallStream {
     const check = (call: Call | undefined): void => {
       if (call === undefined) return;
       if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
-      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) call.reject(new SilenceError(call));
+      if (call.isSettled || call.askedMs + call.limitMs > nowMs) return;
+      if (nowMs >= call.endMs || !this.#connection.liveness.isMoving(call.limitMs)) call.reject(new SilenceError(call));
     };
     for (const sent of this.#open.values()) {
       if (sent instanceof CallBlock) sent.calls.forEach(check);

@@ -33,7 +33,7 @@ export class Connection {
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
     this.client = new GrpcClient(address, access);
-    this.liveness = new Liveness(() => this.#ping(), onSilent);
+    this.liveness = new Liveness(() => this.#ping(), this.client.watchLine(), onSilent);
     this.leavesSilent = onSilent !== undefined;
     this.#ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   }

@@ -21,7 +21,14 @@ import {
   registryChangeFromWire,
 } from "../../wire/index.js";
 import { Connection } from "./connection.js";
-import { type ClientCallOptions, checkUint, DEFAULT_TIMEOUT_MS, HostLink, limitOf } from "./host-link.js";
+import {
+  attemptLimitOf,
+  type ClientCallOptions,
+  checkUint,
+  DEFAULT_TIMEOUT_MS,
+  HostLink,
+  limitOf,
+} from "./host-link.js";
 import { type ObjectReply, objectCallOf, objectReplyOf, ownBytes, type Settler } from "./open-calls.js";
 
 export type { ClientCallOptions } from "./host-link.js";
@@ -147,7 +154,7 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
       const session = options?.session ?? null;
       const propose = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
-      return this.#link.askFor(shardId, { propose }, limitOf(timeoutMs, options?.signal), proposeAnswerOf);
+      return this.#link.askFor(shardId, { propose }, attemptLimitOf(timeoutMs, options), proposeAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -184,7 +191,7 @@ export class HostClient {
       checkUint("maxAgeMs", maxAgeMs);
       if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
       const read = { shardId, query: inputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
-      return this.#link.askFor(shardId, { read }, limitOf(timeoutMs, options?.signal), readAnswerOf);
+      return this.#link.askFor(shardId, { read }, attemptLimitOf(timeoutMs, options), readAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -196,7 +203,7 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options);
       if (address === undefined) this.sendObjectCall(call, timeoutMs, options?.signal, { resolve, reject });
       else {
-        const limit = limitOf(timeoutMs, options?.signal);
+        const limit = attemptLimitOf(timeoutMs, options);
         const forward = { address, objectCall: objectCallOf(call, limit) };
         resolve(this.#link.askFor(call.shardId, { forward }, limit, objectReplyOf));
       }
@@ -211,7 +218,7 @@ export class HostClient {
     settler: Settler<ObjectReply>,
   ): void {
     try {
-      this.#link.askObject(call, limitOf(timeoutMs, signal), settler);
+      this.#link.askObject(call, limitOf(timeoutMs, signal, settler.endMs), settler);
     } catch (error) {
       settler.reject(error);
     }
@@ -226,7 +233,7 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     const objectList = { ...listing, shardId, timeoutMs };
     const question = address === undefined ? { objectList } : { forward: { address, objectList } };
-    const { objectList: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
+    const { objectList: reply } = await this.#link.ask(shardId, question, attemptLimitOf(timeoutMs, options));
     return reply?.keys ?? [];
   }
 
@@ -257,7 +264,7 @@ export class HostClient {
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.watch,
       request,
-      limitOf(timeoutMs, options?.signal),
+      attemptLimitOf(timeoutMs, options),
       leavesSilent,
     );
     for await (const { found, data, index } of replies) yield { value: found ? ownBytes(data) : undefined, index };

@@ -37,6 +37,8 @@ export const DEFAULT_TIMEOUT_MS = 10_000;
 export const GRACE_MS = 250;
 /** Longer timers would fire at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
+/** How often an attempt that is past its limit asks whether data still moves. */
+const LOOK_MS = 50;
 /**
  * Larger commands and queries are separate gRPC calls, because they would delay the calls behind them in the stream.
  * Calls of objects have no such method, and use the stream at any size.
@@ -126,11 +128,40 @@ export class HostLink {
   ): Promise<Reply> {
     const { connection } = this;
     await connection.ready(limit.timeoutMs);
-    const options = { ...limit, metadata: this.#metadata.clone() };
-    const answer = callUnary(connection.client, method, request, options);
+    const metadata = this.#metadata.clone();
+    const send = (given: CallLimit) => callUnary(connection.client, method, request, { ...given, metadata });
+    const answer = limit.endMs === undefined ? send(limit) : this.#whileMoving(limit, send);
     const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
     connection.liveness.onHeard();
     return reply;
+  }
+
+  /** A deadline of gRPC cannot be moved. So it is that of the whole call, and the attempt is canceled at its own limit. */
+  async #whileMoving<Reply>(limit: CallLimit, send: (limit: CallLimit) => Promise<Reply>): Promise<Reply> {
+    const late = new AbortController();
+    const abort = (): void => late.abort();
+    const { signal, endMs = 0 } = limit;
+    if (signal?.aborted === true) abort();
+    signal?.addEventListener("abort", abort);
+    const clear = this.#atLimit(limit, abort);
+    try {
+      return await send({ timeoutMs: Math.max(limit.timeoutMs, endMs - performance.now()), signal: late.signal });
+    } catch (error) {
+      throw late.signal.aborted && signal?.aborted !== true ? new OpError("DL_ERR_TIMEOUT") : error;
+    } finally {
+      clear();
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+
+  /** Calls `onLate` when the limit has passed (see `CallLimit.endMs`). Returns the function that prevents it. */
+  #atLimit({ timeoutMs, endMs = 0 }: CallLimit, onLate: () => void): () => void {
+    const look = (): void => {
+      if (performance.now() < endMs && this.connection.liveness.isMoving(timeoutMs)) timer = setTimeout(look, LOOK_MS);
+      else onLate();
+    };
+    let timer = setTimeout(look, Math.min(timeoutMs, TIMER_MS_MAX));
+    return () => clearTimeout(timer);
   }
 
   /** Calls a method with many replies. Ends when `signal` aborts; leaving the loop cancels the call. */
@@ -152,21 +183,19 @@ export class HostLink {
   async *newest<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
     request: Request,
-    { timeoutMs, signal }: CallLimit,
+    limit: CallLimit,
     leavesSilent = false,
   ): AsyncGenerator<Reply> {
     const { connection } = this;
+    const { signal } = limit;
     const stop = new AbortController();
     const leave = (): void => stop.abort();
     signal?.addEventListener("abort", leave, { once: true });
     if (signal?.aborted === true) leave();
     const replies = new Newest<Reply>();
-    const timer = setTimeout(
-      () => {
-        replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
-      },
-      Math.min(timeoutMs, TIMER_MS_MAX),
-    );
+    const clearLimit = this.#atLimit(limit, () => {
+      replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
+    });
     let isAnswered = false;
     const release = connection.liveness.add({
       isWaiting: () => leavesSilent && !stop.signal.aborted,
@@ -176,7 +205,7 @@ export class HostLink {
     });
     const read = async (): Promise<void> => {
       for await (const reply of this.follow(method, request, stop.signal)) {
-        clearTimeout(timer);
+        clearLimit();
         isAnswered = true;
         connection.liveness.onHeard();
         replies.put(reply);
@@ -191,7 +220,7 @@ export class HostLink {
     try {
       yield* replies.read();
     } finally {
-      clearTimeout(timer);
+      clearLimit();
       signal?.removeEventListener("abort", leave);
       leave();
     }
@@ -213,7 +242,8 @@ export class HostLink {
   }
 
   /** All calls of a burst wait for the same attempt to connect. */
-  #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream> {
+  #openStream(limit: CallLimit): Promise<CallStream> {
+    const { signal } = limit;
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
@@ -221,14 +251,14 @@ export class HostLink {
     const opening = this.#opening;
     return new Promise((resolve, reject) => {
       const release = (): void => {
-        clearTimeout(timer);
+        clearLimit();
         signal?.removeEventListener("abort", giveUp);
       };
       const giveUp = (): void => {
         release();
         reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : this.#silence());
       };
-      const timer = setTimeout(giveUp, Math.min(timeoutMs, TIMER_MS_MAX));
+      const clearLimit = this.#atLimit(limit, giveUp);
       signal?.addEventListener("abort", giveUp);
       void opening.then(resolve, reject).then(release);
     });
@@ -270,13 +300,25 @@ export interface ClientCallOptions {
   readonly signal?: AbortSignal;
 }
 
+/** The key of `CallLimit.endMs` in the options of an attempt. It is a symbol, because applications cannot give it. */
+export const END_MS = Symbol("endMs");
+
+export interface AttemptOptions extends ClientCallOptions {
+  readonly [END_MS]?: number | undefined;
+}
+
+/** Like `limitOf`, for a call that may be one attempt of several. */
+export function attemptLimitOf(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
+  return limitOf(timeoutMs, options?.signal, options?.[END_MS]);
+}
+
 /** Limits of a call that the server ends after `timeoutMs`. */
-export function limitOf(timeoutMs: number, signal?: AbortSignal): CallLimit {
+export function limitOf(timeoutMs: number, signal?: AbortSignal, endMs?: number): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + GRACE_MS;
   return signal === undefined
-    ? { timeoutMs: limitMs, hostMs: timeoutMs }
-    : { timeoutMs: limitMs, hostMs: timeoutMs, signal };
+    ? { timeoutMs: limitMs, hostMs: timeoutMs, endMs }
+    : { timeoutMs: limitMs, hostMs: timeoutMs, endMs, signal };
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT for a number that the wire format cannot carry, or that is below `least`. */

@@ -1,6 +1,7 @@
 /**
  * Notices that a host has fallen silent: its machine vanished, its process hangs, or the network drops packets. The
- * connection itself shows that only after 10 to 20 s. So a host that owes an answer and sends nothing is pinged.
+ * connection itself shows that only after 10 to 20 s. So a host that owes an answer and sends nothing is pinged. On a slow
+ * line that ping waits behind large messages, so a host also counts as heard while their bytes move.
  *
  * Invariant: a pause of this process makes no host silent. That is why ticks are counted, and not time.
  */
@@ -21,19 +22,23 @@ export interface Dependant {
 
 export class Liveness {
   readonly #ping: () => Promise<boolean>;
+  readonly #hasMoved: () => boolean;
   readonly #onSilent: (() => void) | undefined;
   readonly #dependants = new Set<Dependant>();
   /** Callers of `check` that wait for its result. */
   readonly #checks = new Set<() => void>();
   #timer: NodeJS.Timeout | undefined;
   #quietTicks = 0;
+  /** Ticks since the beginning of the last one in which data has moved. */
+  #stillTicks = Number.POSITIVE_INFINITY;
   #isSilent = false;
   #isPinging = false;
   #pingedMs = Number.NEGATIVE_INFINITY;
 
-  /** `ping` resolves to true if the host has answered, and never rejects. */
-  constructor(ping: () => Promise<boolean>, onSilent?: () => void) {
+  /** `ping` resolves to true if the host has answered, and never rejects. `hasMoved` is of `GrpcClient.watchLine`. */
+  constructor(ping: () => Promise<boolean>, hasMoved: () => boolean, onSilent?: () => void) {
     this.#ping = ping;
+    this.#hasMoved = hasMoved;
     this.#onSilent = onSilent;
   }
 
@@ -43,6 +48,11 @@ export class Liveness {
   isSilent(): boolean {
     if (this.#isSilent && performance.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
     return this.#isSilent;
+  }
+
+  /** True if data has certainly moved within this time, and too recently for the host to count as silent. */
+  isMoving(withinMs = Number.POSITIVE_INFINITY): boolean {
+    return this.#stillTicks <= SILENT_TICKS && (this.#stillTicks + 1) * TICK_MS <= withinMs;
   }
 
   /** Call it for every message of the host. */
@@ -76,10 +86,19 @@ export class Liveness {
   }
 
   #startTicks(): void {
-    this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
+    if (this.#timer !== undefined) return;
+    // What has moved while nobody looked says nothing about the present.
+    this.#hasMoved();
+    this.#stillTicks = Number.POSITIVE_INFINITY;
+    this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
   }
 
   #tick(): void {
+    if (this.#hasMoved()) {
+      this.#stillTicks = 0;
+      this.onHeard();
+    }
+    this.#stillTicks += 1;
     if (!this.#isAwaited()) {
       this.#quietTicks = 0;
       if (this.#dependants.size > 0) return;

@@ -17,10 +17,17 @@ export interface CallLimit {
   /** The time that the host gets, if that is less. */
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
+  /**
+   * For one attempt of several: the deadline of the whole call, as `performance.now()` gives it. While data moves on the
+   * line, the attempt may last until then, because another one would have to move the same bytes again.
+   */
+  readonly endMs?: number | undefined;
 }
 
 /** Takes the end of a call, as the functions of a promise do. An object that is there anyway saves that promise. */
 export interface Settler<T> {
+  /** Set by the attempts of a call: see `CallLimit`. */
+  readonly endMs?: number;
   resolve(value: T): void;
   reject(error: unknown): void;
 }
@@ -61,6 +68,7 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   timeoutMs: number;
   /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
   readonly limitMs: number;
+  readonly endMs: number;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
   isSent = false;
@@ -76,6 +84,7 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
     this.settler = settler;
     this.timeoutMs = limit.hostMs ?? limit.timeoutMs;
     this.limitMs = limit.timeoutMs;
+    this.endMs = limit.endMs ?? 0;
   }
 
   resolve(result: Result): void {

@@ -17,7 +17,10 @@ import type { ReadFrom } from "../hosts/host-order.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
 
-/** Time limit of an attempt that is safe to repeat, so that the client moves on to another host early. */
+/**
+ * Time limit of an attempt that is safe to repeat, so that the client moves on to another host early. An attempt whose
+ * bytes are still moving goes on (`CallLimit.endMs`).
+ */
 export const SAFE_ATTEMPT_MS = 2_000;
 /**
  * A shorter attempt that times out tells nothing about its replica. Avoiding a healthy leader after it would send the
@@ -47,7 +50,7 @@ export interface Attempt<T> {
    * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
    * replica forwards by itself.
    */
-  forward?(forwarder: HostClient, address: string, timeoutMs: number): Promise<T>;
+  forward?(forwarder: HostClient, address: string, timeoutMs: number, endMs: number): Promise<T>;
   /** Returns the shard for the next round. Default: the same one. */
   locate?(): ShardId;
   again(error: OpError): boolean;
@@ -170,6 +173,10 @@ export class Attempts<T> implements Settler<T> {
     this.#from = attempt.from ?? "leader";
   }
 
+  get endMs(): number {
+    return this.#endMs;
+  }
+
   run(timeoutMs: number): Promise<T> {
     return new Promise((resolve, reject) => this.start(timeoutMs, { resolve, reject }));
   }
@@ -288,7 +295,7 @@ export class Attempts<T> implements Settler<T> {
     if (this.#endIfOver(leftMs)) return true;
     const givenMs = this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
-    attempt.forward(forwarder, target.address, givenMs).then(
+    attempt.forward(forwarder, target.address, givenMs, this.#endMs).then(
       (answer) => this.#onAnswer(target, answer),
       (error: unknown) => {
         if (this.#goesOn(target, error, givenMs >= leftMs)) this.#ask(hosts, i + 1, this.#leftMs());

@@ -6,6 +6,7 @@ import { hasReason, isOpError, type OpError } from "../../errors.js";
 import { BROWSER_MARK, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import type { HostClient } from "../hosts/host-client.js";
+import { type AttemptOptions, END_MS } from "../hosts/host-link.js";
 import type { KnownLeader, ObjectReply, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { type Attempt, SAFE_ATTEMPT_MS } from "./attempts.js";
@@ -38,9 +39,10 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
     host.sendObjectCall(this.#call, timeoutMs, this.#signal, settler);
   }
 
-  forward(forwarder: HostClient, address: string, timeoutMs: number): Promise<ObjectReply> {
+  forward(forwarder: HostClient, address: string, timeoutMs: number, endMs: number): Promise<ObjectReply> {
     const signal = this.#signal;
-    return forwarder.callObject(this.#call, signal === undefined ? { timeoutMs } : { timeoutMs, signal }, address);
+    const options: AttemptOptions = { timeoutMs, [END_MS]: endMs, ...(signal && { signal }) };
+    return forwarder.callObject(this.#call, options, address);
   }
 
   locate(): ShardId {

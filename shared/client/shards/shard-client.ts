@@ -19,7 +19,7 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_KEY } from "../../wire/index.js";
 import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { DEFAULT_TIMEOUT_MS, HostLink } from "../hosts/host-link.js";
+import { type AttemptOptions, DEFAULT_TIMEOUT_MS, END_MS, HostLink } from "../hosts/host-link.js";
 import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
 import type { Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
@@ -155,8 +155,10 @@ export class ShardClient {
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
         names: READ_OPTIONS,
-        call: (host, timeoutMs) =>
-          host.read(shardId, query, signal ? { timeoutMs, stale, maxAgeMs, signal } : { timeoutMs, stale, maxAgeMs }),
+        call: (host, timeoutMs, { endMs }) => {
+          const limit = { timeoutMs, stale, maxAgeMs, [END_MS]: endMs };
+          return host.read(shardId, query, signal ? { ...limit, signal } : limit);
+        },
         again: isReadAgain,
         from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
         share: 0.5,
@@ -185,8 +187,8 @@ export class ShardClient {
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
     return await this.#try(listing.shardId, options, {
-      call: (host, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options)),
-      forward: (host, address, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options), address),
+      call: (host, ms, { endMs }) => host.listObjects(listing, callOf(ms, options, endMs)),
+      forward: (host, address, ms, endMs) => host.listObjects(listing, callOf(ms, options, endMs), address),
       again: isReadAgain,
       from: "random",
       share: 0.5,
@@ -218,8 +220,8 @@ export class ShardClient {
       if (epoch !== this.#epoch) return Promise.reject(movedError());
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
         names: WATCH_OPTIONS,
-        call: async (host, timeoutMs) => {
-          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options), after }, true);
+        call: async (host, timeoutMs, { endMs }) => {
+          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options, endMs), after }, true);
           return { values, first: await values.next() };
         },
         locate: () => locate(after),
@@ -240,7 +242,7 @@ export class ShardClient {
           this.#try(shardId, limit, { call: (host, ms) => host.openSession(shardId, callOf(ms, limit)), again }),
         propose: ({ session, command }, limit, again) =>
           this.#try(shardId, limit, {
-            call: (host, ms) => host.propose(shardId, command, { session, ...callOf(ms, limit) }),
+            call: (host, ms, { endMs }) => host.propose(shardId, command, { session, ...callOf(ms, limit, endMs) }),
             onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
             limitMs: SAFE_ATTEMPT_MS,
             again,
@@ -427,8 +429,9 @@ function isReadAgain(error: OpError): boolean {
   return error.retryable || canRetryOnAnotherHost(error);
 }
 
-function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {
-  return options?.signal === undefined ? { timeoutMs } : { timeoutMs, signal: options.signal };
+function callOf(timeoutMs: number, options: ClientCallOptions | undefined, endMs?: number): AttemptOptions {
+  const signal = options?.signal;
+  return signal === undefined ? { timeoutMs, [END_MS]: endMs } : { timeoutMs, [END_MS]: endMs, signal };
 }
 
 /** Also true for a registry of another copy of this package. */
