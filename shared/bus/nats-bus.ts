@@ -35,6 +35,8 @@ export interface NatsBusOptions {
   readonly nkeySeed?: string;
   /** Contents of a .creds file. */
   readonly creds?: string;
+  /** Called before each attempt to connect. Its result replaces these two options. @internal */
+  readonly renewSecrets?: () => Pick<NatsBusOptions, "nkeySeed" | "creds">;
   readonly tls?: NatsTlsOptions;
   /** Prefix of the subjects for answers, for users who may only subscribe to certain subjects. Default `_INBOX`. */
   readonly inboxPrefix?: string;
@@ -372,8 +374,9 @@ function clientOptions(
   }
   if (options.token !== undefined) client.token = options.token;
   const encoder = new TextEncoder();
-  if (options.nkeySeed !== undefined) client.authenticator = nats.nkeyAuthenticator(encoder.encode(options.nkeySeed));
-  if (options.creds !== undefined) client.authenticator = nats.credsAuthenticator(encoder.encode(options.creds));
+  const { nkeySeed, creds } = options.renewSecrets?.() ?? options;
+  if (nkeySeed !== undefined) client.authenticator = nats.nkeyAuthenticator(encoder.encode(nkeySeed));
+  if (creds !== undefined) client.authenticator = nats.credsAuthenticator(encoder.encode(creds));
   return client;
 }
 

@@ -47,7 +47,7 @@ const common = {
   natsUser: text("expected a user name").optional().describe("NATS user"),
   natsPassword: secret("expected a password").optional().describe("NATS password"),
   natsToken: secret("expected a token").optional().describe("NATS token"),
-  natsCreds: file("a creds file").describe("NATS creds file"),
+  natsCreds: file("a creds file").describe("NATS creds file, read again for each connection"),
   natsNkey: file("an nkey seed file").describe("NATS nkey seed file"),
   natsCa: file("a PEM file").describe("CA of the NATS servers; turns TLS on"),
   natsInboxPrefix: subject

@@ -1,13 +1,17 @@
 /** Tests the files and addresses in the settings of a process. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { credsAuthenticator } from "nats";
 import { Access } from "../../../shared/access/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
-import { natsAccess, openAddresses } from "./process-setup.js";
+import { createSteadyEnv } from "../../../test/kit/steady.js";
+import { eventually } from "../../../test/kit/wait.js";
+import { busOf, natsAccess, openAddresses } from "./process-setup.js";
 
 const directory = mkdtempSync(join(tmpdir(), "drumline-setup-"));
 after(() => rmSync(directory, { recursive: true }));
@@ -49,6 +53,35 @@ test("NATS credentials are read with any line endings, nkey seeds also between o
       assert.equal(natsAccess({ ...NONE, natsNkey: file("nkey", lines, end) }).nkeySeed, seed);
     }
   }
+});
+
+test("a renewed creds file counts from the next connection on, and a missing one changes nothing", async (t) => {
+  const natsCreds = file("renewed", CREDS);
+  const renewed = CREDS.with(1, "eyJ0.bmV3.c2ln");
+  const changes = [() => file("renewed", renewed), () => rmSync(natsCreds)];
+  const logins: string[] = [];
+  const server = createServer((socket) => {
+    socket
+      .on("error", () => {})
+      .write(`INFO ${JSON.stringify({ version: "2.10.0", nonce: "nonce", max_payload: 1024 })}\r\n`);
+    socket.once("data", (login) => {
+      logins.push(/"jwt":"(.*?)"/.exec(String(login))?.[1] ?? "");
+      changes.shift()?.();
+      socket.end("-ERR 'Authorization Violation'\r\n");
+    });
+  }).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const flags = {
+    data: "d",
+    ports: 7500,
+    natsCreds,
+    nats: `nats://127.0.0.1:${(server.address() as AddressInfo).port}`,
+  };
+  const bus = busOf(loadConfig("nodehost", { flags, env: {}, file: undefined }).values, createSteadyEnv(), "host");
+  t.after(() => bus.close());
+  await eventually("three attempts", () => logins.length >= 3);
+  assert.deepEqual(logins.slice(0, 3), [CREDS[1], renewed[1], renewed[1]]);
 });
 
 test("invalid credential files for NATS are refused at the start, and never quoted", () => {

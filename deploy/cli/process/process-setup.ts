@@ -41,14 +41,27 @@ function isLocal(address: string): boolean {
   return isLoopback(parseHostPort(address)?.host ?? address);
 }
 
-/** Connects in the background and retries forever. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
+/**
+ * Connects in the background and retries forever, each time with the present content of the credential files. Throws
+ * DL_ERR_INVALID_CONFIG if a file cannot be used at the start.
+ */
 export function busOf(
   settings: MasterConfig | NodeHostConfig,
   env: Env,
   name: string,
   findServers?: NatsBusOptions["findServers"],
 ): Bus {
-  return createNatsBus({ servers: settings.nats, findServers, env, name, ...natsAccess(settings) });
+  let access = natsAccess(settings);
+  const renewSecrets = (): typeof access => {
+    try {
+      access = natsAccess(settings);
+    } catch (error) {
+      // The file may be in the middle of its renewal, and its last content may still be valid.
+      env.logger.debug({ error: errorText(error) }, "connecting to the message bus with the previous credentials");
+    }
+    return access;
+  };
+  return createNatsBus({ servers: settings.nats, findServers, env, name, ...access, renewSecrets });
 }
 
 type NatsSettings = Pick<
