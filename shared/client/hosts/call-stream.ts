@@ -75,6 +75,11 @@ export class SilenceError extends OpError {
 const TICK_MS = 50;
 /** Streams without calls end after this time, because they would keep the process alive. */
 const IDLE_MS = 1_000;
+/**
+ * A stream that owes a reply for this long, while its host is heard, is mute: a proxy has lost it. The time must exceed
+ * the time after which a host counts as silent. Ticks are counted, so that a pause of this process does not count.
+ */
+const MUTE_TICKS = 3_000 / TICK_MS;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 
@@ -106,6 +111,10 @@ export class CallStream {
   #refused: Pick<Call, "reject">[] = [];
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
+  /** True until the first reply, and from the timeout of a call that was sent until the next reply. */
+  #owesReply = true;
+  #owingTicks = 0;
+  #isMute = false;
   #isEnded = false;
 
   private constructor(duplex: CallsDuplex, connection: Connection) {
@@ -264,6 +273,8 @@ export class CallStream {
     if (takesBlocks === true) this.#takesBlocks = true;
     const nowMs = performance.now();
     this.#usedMs = nowMs;
+    this.#owesReply = false;
+    this.#owingTicks = 0;
     this.#connection.liveness.onHeard();
     for (const answer of answers ?? []) this.#onAnswer(answer);
     if (goingAway === true) this.#leave(lastId ?? 0);
@@ -355,7 +366,9 @@ export class CallStream {
       if (call === undefined) return;
       if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
       if (call.isSettled || call.askedMs + call.limitMs > nowMs) return;
-      if (nowMs >= call.endMs || !this.#connection.liveness.isMoving(call.limitMs)) call.reject(new SilenceError(call));
+      if (nowMs < call.endMs && this.#connection.liveness.isMoving(call.limitMs)) return;
+      this.#owesReply = true;
+      call.reject(new SilenceError(call));
     };
     for (const sent of this.#open.values()) {
       if (sent instanceof CallBlock) sent.calls.forEach(check);
@@ -375,6 +388,25 @@ export class CallStream {
       this.#isEnded = true;
       this.#duplex.end();
     }
+    this.#leaveIfMute();
+  }
+
+  /** Later calls get another stream. The open calls keep their time, because the host may only be slow. */
+  #leaveIfMute(): void {
+    const { liveness, isClosed } = this.#connection;
+    if (this.#isMute) {
+      const isAwaited = [...this.#open.values()].flatMap(callsOf).some(({ isSettled }) => !isSettled);
+      if (isClosed || !isAwaited) this.close();
+      return;
+    }
+    if (!this.#owesReply) return;
+    const isOpening = this.#usedMs === Number.POSITIVE_INFINITY;
+    this.#owingTicks = liveness.isSilent() || (isOpening && liveness.isMoving()) ? 0 : this.#owingTicks + 1;
+    if (this.#owingTicks < MUTE_TICKS) return;
+    this.#flush();
+    this.#isMute = true;
+    this.#isEnded = true;
+    this.#rejectWaiting(notSent("the host does not answer on its call stream"));
   }
 }
 
