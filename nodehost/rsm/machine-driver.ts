@@ -3,6 +3,7 @@
  * after each call, detects use of clock and randomness, and returns snapshots in chunks of any size.
  */
 import { crc32 } from "../../shared/codec/crc32.js";
+import { stackOf } from "../../shared/codec/thrown.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { FirstResults } from "./results.js";
@@ -68,10 +69,13 @@ export class Driven {
   readonly machine: Machine;
   readonly found: string[] = [];
   readonly #commands: readonly Uint8Array[];
+  readonly #filler: number;
 
-  constructor(machine: Machine, commands: readonly Uint8Array[]) {
+  /** `filler` overwrites the commands. Two machines that keep a view of them differ only if their fillers do. */
+  constructor(machine: Machine, commands: readonly Uint8Array[], filler = 0xa5) {
     this.machine = machine;
     this.#commands = commands;
+    this.#filler = filler;
   }
 
   /** Applies commands `from` up to, but without, `to`. Returns one text per result. */
@@ -87,11 +91,11 @@ export class Driven {
         if (results.length !== entries.length) this.#note(`${results.length} results for ${entries.length} entries`);
         for (const result of results) texts.push(this.#text(result));
       } catch (error) {
-        this.#note(`update of entry ${at + 1} threw: ${errorText(error)}`);
+        this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}`);
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
       // `cmd` is valid during the call only: overwriting it exposes a machine that keeps the view.
-      for (const { cmd } of entries) cmd.fill(0xa5);
+      for (const { cmd } of entries) cmd.fill(this.#filler);
     }
     return texts;
   }
@@ -154,7 +158,8 @@ export class Driven {
     const { now } = Date;
     const watch = (name: string, real: () => number): (() => number) => {
       return () => {
-        if (!isPackage(callerOf(new Error()))) this.#note(`update uses ${name}: replicas will differ`);
+        const caller = callerOf(new Error());
+        if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller.trim()})`);
         return real();
       };
     };
@@ -179,6 +184,13 @@ export class Driven {
   #note(problem: string): void {
     if (!this.found.includes(problem)) this.found.push(problem);
   }
+}
+
+/** The text of an exception, and the line that has thrown it, unless that is a line of the checks. */
+export function textWithLine(error: unknown): string {
+  const frame = stackOf(error).match(/(?<=^ +)at (?!.*\bnode:).*:\d+\)?$/m)?.[0];
+  const isOfMachine = frame !== undefined && !/[\\/]machine-(driver|kit|kit-disk)\.[jt]s:/.test(frame);
+  return isOfMachine ? `${errorText(error)} (${frame})` : errorText(error);
 }
 
 /** The stack frame that called the function in which `error` was created. */
