@@ -89,20 +89,21 @@ class Notes implements OnDiskStateMachine {
   }
 }
 
-function problemsOf(Kind: typeof Notes) {
+function problemsOf(Kind: typeof Notes, commands = COMMANDS) {
   const shelf = new Shelf();
   const create = (_shard: number, _replica: number, place: MachinePlace) => new Kind(shelf, place.dataDir);
   const app: App = { name: "notes", kind: "onDisk", create };
-  return checkStateMachine(app, COMMANDS, shelf);
+  return checkStateMachine(app, commands, shelf);
 }
 
 async function found(Kind: typeof Notes, pattern: RegExp): Promise<void> {
   const text = (await problemsOf(Kind)).map(({ check, message }) => `${check}: ${message}`).join("\n");
   assert.match(text, pattern);
+  assert.notDeepEqual(await problemsOf(Kind, COMMANDS.slice(0, 3)), [], "three commands are enough");
 }
 
 test("a correct on-disk machine has no problems; without a disk it is not checked", async () => {
-  assert.deepEqual(await problemsOf(Notes), []);
+  for (const count of [1, 3, 24]) assert.deepEqual(await problemsOf(Notes, COMMANDS.slice(0, count)), []);
   const app: App = { name: "notes", kind: "onDisk", create: () => new Notes(new Shelf(), "") };
   await assert.rejects(checkStateMachine(app, COMMANDS), hasCode("DL_ERR_INVALID_ARGUMENT"));
 });

@@ -5,8 +5,7 @@
  * Each state found is compared with that of a machine that applied the same entries one by one, then the remaining
  * commands are applied: results and hash must be equal.
  */
-import { errorText } from "../../shared/errors.js";
-import { type Driven, type KitDisk, SavedFiles } from "../rsm/machine-driver.js";
+import { type Driven, type KitDisk, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
 export interface DiskCheckParts {
@@ -87,14 +86,14 @@ export class DiskCheck {
   async #crashInRecovery(): Promise<void> {
     const { disk, open, commands } = this.#parts;
     const half = Math.floor(commands.length / 2);
-    const few = Math.min(3, half);
+    const few = Math.max(0, Math.min(3, half - 1));
     const source = await open(await disk.place(), [0, 0]);
     await source.machine.apply(0, half, 1);
     const saved = await source.machine.save(new SavedFiles(disk));
     await source.machine.close();
     const place = await disk.place();
     const { machine } = await open(place, [0, 0]);
-    // Recovery must replace the whole state, so give the machine another one first.
+    // Recovery must replace the whole state, so give the machine an earlier one first.
     await machine.apply(0, few, 1);
     await machine.sync();
     await machine.recover(saved, 64, disk);
@@ -154,7 +153,7 @@ export class DiskCheck {
     try {
       await call(where);
     } catch (error) {
-      this.#parts.report(check, `${where}: ${errorText(error)}`);
+      this.#parts.report(check, `${where}: ${textWithLine(error)}`);
     }
   }
 }

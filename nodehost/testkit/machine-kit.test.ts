@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BatchMachine, LogMachine, textOf } from "../../test/kit/rsm/rsm-kit.js";
-import type { App, Result, SmEntry, SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
+import type { App, Result, SmEntry, SnapshotSink, SnapshotSource, StateMachine } from "../rsm/state-machine.js";
 import { checkStateMachine } from "./machine-kit.js";
 
 // Buffers on purpose: their slice() returns a view, so a check that copied with slice() would copy nothing.
@@ -140,7 +140,7 @@ test("finds results that are missing or not integers, and throws", async () => {
   );
   await found(
     memory(() => new Thrower()),
-    /results: update of entry 20 threw: no/,
+    /results: update of entry 20 threw: no \(at .*machine-kit\.test\.[jt]s:\d+/,
   );
 });
 
@@ -182,7 +182,7 @@ test("finds snapshots that lose state, recovery that keeps old state or depends 
   );
   await found(
     memory(() => new CannotSave()),
-    /snapshot: cannot/,
+    /snapshot: cannot \(at .*machine-kit\.test\.[jt]s:\d+/,
   );
 });
 
@@ -195,5 +195,133 @@ test("finds a snapshot without the state of the moment it was prepared", async (
   await found(
     concurrent(() => new Late()),
     /point-in-time/,
+  );
+});
+
+/** The commands of docs/shards/state-machines.md. */
+const THREE = ["a", "b", "a"].map((text) => Buffer.from(text));
+
+/** Its results say nothing, so only its hash shows a fault. */
+class Tally implements StateMachine {
+  counts = new Map<string, number>();
+  update({ cmd }: SmEntry): Result {
+    this.count(Buffer.from(cmd).toString(), 1);
+    return { value: 0 };
+  }
+  count(name: string, by: number): void {
+    this.counts.set(name, (this.counts.get(name) ?? 0) + by);
+  }
+  lookup(): void {}
+  saveSnapshot(sink: SnapshotSink): Promise<void> {
+    return sink.write(Buffer.from(JSON.stringify([...this.counts])));
+  }
+  async recoverFromSnapshot(source: SnapshotSource): Promise<void> {
+    this.counts = new Map(JSON.parse(await textOf(source)));
+  }
+  getHash(): string {
+    return JSON.stringify([...this.counts]);
+  }
+  close(): void {}
+}
+
+function checkTally(create: () => StateMachine) {
+  return checkStateMachine({ name: "tally", kind: "memory", create }, THREE);
+}
+
+/** Returns a Tally in which these members are replaced. */
+function tallyWith(members: Partial<Tally> & ThisType<Tally>): Tally {
+  return Object.assign(new Tally(), members);
+}
+
+const FAULTS: Readonly<Record<string, () => Partial<Tally> & ThisType<Tally>>> = {
+  "a recovery that does nothing": () => ({ async recoverFromSnapshot() {} }),
+  "an empty snapshot": () => ({ saveSnapshot: (sink) => sink.write(Buffer.from("[]")) }),
+  "a snapshot of only the first entry": () => ({
+    saveSnapshot(sink) {
+      return sink.write(Buffer.from(JSON.stringify([...this.counts].slice(0, 1))));
+    },
+  }),
+  "a snapshot without the counts": () => ({
+    saveSnapshot(sink) {
+      return sink.write(Buffer.from(JSON.stringify([...this.counts.keys()].map((name) => [name, 1]))));
+    },
+  }),
+  "a snapshot that empties the state": () => ({
+    async saveSnapshot(sink) {
+      await Tally.prototype.saveSnapshot.call(this, sink);
+      this.counts.clear();
+    },
+  }),
+  "a recovery that adds to the old state": () => ({
+    async recoverFromSnapshot(source) {
+      for (const [name, count] of JSON.parse(await textOf(source))) this.count(name, count);
+    },
+  }),
+  "a recovery that takes a chunk for the whole": () => ({
+    async recoverFromSnapshot(source) {
+      for await (const chunk of source) this.counts = new Map(JSON.parse(Buffer.from(chunk).toString()));
+    },
+  }),
+  "the time in the state": () => ({
+    update() {
+      this.count(new Date().toISOString(), 1);
+      return { value: 0 };
+    },
+  }),
+  "a random id in the state": () => ({
+    update() {
+      this.count(crypto.randomUUID(), 1);
+      return { value: 0 };
+    },
+  }),
+  "a kept view of the command": () => {
+    let last: Uint8Array = new Uint8Array(0);
+    return {
+      update({ cmd }) {
+        last = cmd;
+        return { value: 0 };
+      },
+      getHash: () => Buffer.from(last).toString(),
+      saveSnapshot: (sink) => sink.write(last),
+      async recoverFromSnapshot(source) {
+        last = Buffer.from(await textOf(source));
+      },
+    };
+  },
+};
+
+for (const [fault, members] of Object.entries(FAULTS)) {
+  test(`three commands find ${fault}`, async () => {
+    assert.notDeepEqual(await checkTally(() => tallyWith(members())), []);
+  });
+}
+
+test("three commands find a state that all machines of the process share", async () => {
+  const shared = new Tally();
+  shared.count = (name) => void shared.counts.set(name, 1);
+  assert.match((await checkTally(() => shared))[0]?.message ?? "", /a new machine has state hash/);
+});
+
+test("correct machines pass three commands, also one whose recovery relies on a state that only grows", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  assert.deepEqual(await checkTally(() => new Tally()), []);
+  const merging = () =>
+    tallyWith({
+      async recoverFromSnapshot(source) {
+        for (const [name, count] of JSON.parse(await textOf(source))) this.counts.set(name, count);
+      },
+    });
+  assert.deepEqual(await checkTally(merging), []);
+  assert.equal(warn.mock.callCount(), 0);
+});
+
+test("a machine whose states cannot be compared gets a warning, and no problem", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  for (const getHash of [undefined, () => "always the same"]) {
+    assert.deepEqual(await checkTally(() => Object.assign(new Tally(), { getHash }) as StateMachine), []);
+  }
+  assert.deepEqual(
+    warn.mock.calls.map((call) => String(call.arguments[0]).split(", because ")[1]),
+    ["its machine has no getHash", "the commands do not change its getHash"],
   );
 });

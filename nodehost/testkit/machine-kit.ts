@@ -4,12 +4,14 @@
  * It finds: results or hashes that differ between two replicas, clock or randomness in `update`, command bytes kept
  * after the call, results that depend on batch boundaries, snapshots that lose or mix state or include updates made
  * after `prepareSnapshot`, recovery that depends on chunk boundaries, and use of a snapshot's external files after the
- * recovery. machine-kit-disk.ts adds the checks of on-disk machines. Hashes are compared only if the machine has
- * `getHash`.
+ * recovery. machine-kit-disk.ts adds the checks of on-disk machines. States are compared by `getHash`.
+ *
+ * Invariant: a machine only meets what a host can do to it, so a correct one has no problems. For example, it never
+ * recovers from a snapshot that is older than its state.
  */
-import { errorText, OpError } from "../../shared/errors.js";
+import { OpError } from "../../shared/errors.js";
 import { createMachine } from "../rsm/create-machine.js";
-import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles } from "../rsm/machine-driver.js";
+import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { DiskCheck } from "./machine-kit-disk.js";
 
@@ -19,6 +21,22 @@ export interface MachineProblem {
   readonly message: string;
 }
 
+/** A snapshot of the reference after `at` commands. */
+interface Moment {
+  readonly at: number;
+  readonly hash: string | undefined;
+  readonly saved: Saved | undefined;
+}
+
+/** The results of all commands on the reference, and its hash after them. */
+interface Run {
+  readonly results: readonly string[];
+  readonly hash: string | undefined;
+}
+
+/** After this time, the clock of a machine has another millisecond. */
+const TICK_NS = 2_000_000n;
+
 const NOWHERE: KitDisk = {
   place: async () => ({ dataDir: "" }),
   crash: async (place) => place,
@@ -26,7 +44,8 @@ const NOWHERE: KitDisk = {
 
 /**
  * Tests a state machine against its contract: determinism, snapshots and recovery. Resolves to the problems that it
- * finds, or to an empty array. It needs no test runner.
+ * finds, or to an empty array. It needs no test runner. Without `getHash` it can compare only the results of commands,
+ * and says so in a warning of the process.
  *
  * `commands` should contain every kind of command. On-disk machines and machines that add files to their snapshots need
  * a `disk` from `kitDirectories`; without it an on-disk machine is DL_ERR_INVALID_ARGUMENT.
@@ -70,22 +89,35 @@ class Check {
     const half = Math.floor(this.#commands.length / 2);
     const reference = await this.#replica("determinism", 1);
     if (reference === undefined) return;
+    const emptyHash = await reference.hash();
     const firstResults = await reference.apply(0, half, 1);
-    const halfHash = await reference.hash();
-    const saved = await this.#try("snapshot", () => reference.save(new SavedFiles(this.#disk)));
-    const lastResults = await reference.apply(half, this.#commands.length, 1);
-    const all = [...firstResults, ...lastResults];
+    const middle = await this.#moment(reference, half);
+    const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
     for (const problem of reference.found) this.#report("results", problem);
-    const hash = await reference.hash();
-    await this.#twin(all, hash);
-    if (saved !== undefined) {
-      for (const chunkBytes of [1, 7, 65_536]) {
-        await this.#recovered(saved, chunkBytes, { half, halfHash, lastResults, hash });
-      }
-    }
-    await this.#pointInTime(half, halfHash);
+    const end = await this.#moment(reference, this.#commands.length);
+    const run = { results, hash: end.hash };
+    this.#warnIfBlind([emptyHash, middle.hash, end.hash]);
+    await this.#twin(run, emptyHash);
+    // A recovery into the state of the snapshot itself would pass even if it did nothing.
+    const few = Math.max(0, Math.min(3, half - 1));
+    for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
+    await this.#recovered(middle, { after: 0, chunkBytes: 65_536 }, run);
+    await this.#recovered(end, { after: half, chunkBytes: 65_536 }, run);
+    await this.#pointInTime(half, middle.hash);
     await reference.close();
     if (this.#app.kind === "onDisk") await this.#onDisk();
+  }
+
+  async #moment(reference: Driven, at: number): Promise<Moment> {
+    const hash = await reference.hash();
+    return { at, hash, saved: await this.#try("snapshot", () => reference.save(new SavedFiles(this.#disk))) };
+  }
+
+  #warnIfBlind(hashes: readonly (string | undefined)[]): void {
+    if (new Set(hashes).size > 1) return;
+    const why = hashes[0] === undefined ? "its machine has no getHash" : "the commands do not change its getHash";
+    const text = `checkStateMachine cannot tell whether a snapshot of app "${this.#app.name}" loses state, because ${why}`;
+    process.emitWarning(text, "DrumlineWarning");
   }
 
   async #onDisk(): Promise<void> {
@@ -102,39 +134,42 @@ class Check {
   }
 
   /** A second replica, with other batches at another time, must return the same results and hash. */
-  async #twin(results: readonly string[], hash: string | undefined): Promise<void> {
+  async #twin({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
+    // No timer, because the caller's test may have replaced the timers.
+    for (const endNs = process.hrtime.bigint() + TICK_NS; process.hrtime.bigint() < endNs; );
     const twin = await this.#replica("determinism", 2);
     if (twin === undefined) return;
-    const answers = await twin.apply(0, this.#commands.length, 5);
-    this.#same("determinism", answers, results);
+    const first = await twin.hash();
+    if (first !== emptyHash) {
+      this.#report("determinism", `a new machine has state hash ${first}, but the first one began with ${emptyHash}`);
+    }
+    this.#same("determinism", await twin.apply(0, this.#commands.length, 5), results);
     const found = await twin.hash();
     if (found !== hash) this.#report("determinism", `state hash is ${found} on one replica, ${hash} on another`);
     await twin.close();
   }
 
+  /** Recovers a replica that has applied `after` commands, whose state the snapshot must replace. */
   async #recovered(
-    saved: Saved,
-    chunkBytes: number,
-    expected: { half: number; halfHash: string | undefined; lastResults: readonly string[]; hash: string | undefined },
+    { at, hash, saved }: Moment,
+    { after, chunkBytes }: { readonly after: number; readonly chunkBytes: number },
+    run: Run,
   ): Promise<void> {
-    const replica = await this.#replica("recovery", 3);
-    if (replica === undefined) return;
-    // Recovery must replace the whole state, so give the machine another one first.
-    await replica.apply(0, Math.min(3, expected.half), 1);
+    const replica = saved && (await this.#replica("recovery", 3));
+    if (saved === undefined || replica === undefined) return;
+    await replica.apply(0, after, 1);
     const done = await this.#try("recovery", async () => {
       await replica.recover(saved, chunkBytes, this.#disk);
       return true;
     });
     if (done === true) {
-      const where = `after recovery in chunks of ${chunkBytes} bytes`;
+      const where = `after recovery in chunks of ${chunkBytes} bytes (from ${after} commands to ${at})`;
       const found = await replica.hash();
-      if (found !== expected.halfHash) {
-        this.#report("recovery", `state hash ${where} is ${found}, expected ${expected.halfHash}`);
-      }
-      this.#same("recovery", await replica.apply(expected.half, this.#commands.length, 1), expected.lastResults);
+      if (found !== hash) this.#report("recovery", `state hash ${where} is ${found}, expected ${hash}`);
+      this.#same("recovery", await replica.apply(at, this.#commands.length, 1), run.results.slice(at));
       const last = await replica.hash();
-      if (last !== expected.hash) {
-        this.#report("recovery", `state hash ${where} and further updates is ${last}, expected ${expected.hash}`);
+      if (at < this.#commands.length && last !== run.hash) {
+        this.#report("recovery", `state hash ${where} and further updates is ${last}, expected ${run.hash}`);
       }
     }
     await replica.close();
@@ -142,6 +177,7 @@ class Check {
 
   /** A snapshot must contain the prepared state, even if it is saved after further updates. */
   async #pointInTime(half: number, halfHash: string | undefined): Promise<void> {
+    if (this.#app.kind === "memory") return;
     const writer = await this.#replica("point-in-time", 4);
     const reader = await this.#replica("point-in-time", 5);
     if (writer === undefined || reader === undefined || writer.machine.kind === "memory") return;
@@ -183,7 +219,9 @@ class Check {
   }
 
   async #machine(replicaId: number, place: MachinePlace): Promise<Driven> {
-    return new Driven(await createMachine(this.#app, { shardId: 1, replicaId }, place), this.#commands);
+    const machine = await createMachine(this.#app, { shardId: 1, replicaId }, place);
+    // Printable, so that two fillers also differ as text.
+    return new Driven(machine, this.#commands, "A".charCodeAt(0) + replicaId);
   }
 
   #same(check: MachineProblem["check"], found: readonly string[], expected: readonly string[]): void {
@@ -195,7 +233,7 @@ class Check {
     try {
       return await call();
     } catch (error) {
-      this.#report(check, errorText(error));
+      this.#report(check, textWithLine(error));
       return undefined;
     }
   }
