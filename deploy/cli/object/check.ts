@@ -97,6 +97,7 @@ const CAUSES: Readonly<Record<Finding["cause"], string>> = {
   hangs: "a function does not return",
   unstable: "migrate gives another result each time",
   repeated: "migrate would convert them again in the next version",
+  drops: "migrate erases stored values",
   stale: "the index would keep outdated values",
   unconverted: "the states have a migrate, and these rows have none",
 };

@@ -10,7 +10,15 @@ import { isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
 import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
-import { copyValue, decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import {
+  copyValue,
+  decodeValue,
+  EXACT,
+  encodeWith,
+  isPlain,
+  type Plain,
+  type Tree,
+} from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { indexValueOf, stateOf } from "../run/application.js";
 import { isUnwantedResult, stateTooLarge } from "../run/command-batch.js";
@@ -47,6 +55,7 @@ const KINDS = {
 const REMEDIES = {
   unstable: "each read migrates anew, so make random values and times in a command",
   repeated: "it changes a value that it has converted: give migrate one step for each version, as in { 2: (old) => … }",
+  drops: "it ignores the version that wrote the value: give migrate one step for each version, as in { 2: (old) => … }",
   stale: "the stored value differs from the new one: raise the version of the index",
   unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
 } as const;
@@ -126,6 +135,8 @@ export class DataChecks {
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
+      // Steps, and a function that looks at `from`, leave a value of the present version alone.
+      else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
       // A function that throws corrupts nothing, and the check of the next version reports it.
     }
@@ -224,6 +235,22 @@ export class DataChecks {
       return void this.findings.add(place, problemOf(cause, error));
     }
   }
+}
+
+/** True if a part of `old` is emptied in `next`, or is gone without a new part that could have taken its value. */
+function drops(old: unknown, next: unknown): boolean {
+  if (Array.isArray(old) && Array.isArray(next)) return old.some((item, at) => drops(item, next[at]));
+  if (!isPlain(old) || !isPlain(next)) return isFilled(old) && !isFilled(next);
+  const onlyIn = (one: Plain, other: Plain): number =>
+    Object.keys(one).filter((name) => isFilled(one[name]) && !Object.hasOwn(other, name)).length;
+  if (onlyIn(old, next) > onlyIn(next, old)) return true;
+  return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
+}
+
+/** False for the values that stand for nothing, as in `old.name ?? ""`. */
+function isFilled(value: unknown): boolean {
+  if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
+  return Boolean(value) && Object(value).size !== 0;
 }
 
 function placeOf(task: Task): Place {

@@ -10,7 +10,7 @@ export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "rep
 
 /**
  * `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. The last
- * four are mistakes on which no host would fail: see data-checks.ts.
+ * five are mistakes on which no host would fail: see data-checks.ts.
  */
 export type Cause =
   | "missing"
@@ -21,6 +21,7 @@ export type Cause =
   | "hangs"
   | "unstable"
   | "repeated"
+  | "drops"
   | "stale"
   | "unconverted";
 
