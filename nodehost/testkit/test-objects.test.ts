@@ -30,3 +30,27 @@ test("a definition outside of an array is refused by name, and an iterator of de
   const iterator = { map: (each: (definition: unknown) => unknown) => [One].map(each).values() };
   assert.deepEqual(new TestObjects(iterator as never).keys(One), []);
 });
+
+test("an exception of the application is the cause of its call's error", async () => {
+  const fail = (_: unknown, why = "no arguments"): never => {
+    throw new TypeError(why);
+  };
+  const Cart = defineObject("cart", {
+    initial: () => ({ items: 0 }),
+    indexes: { items: (state) => state.items },
+    authorize: (_caller, key) => key !== "guarded" || fail(undefined, "authorize"),
+    commands: { pay: fail, add: ({ state }) => ++state.items },
+    queries: { total: fail },
+  });
+  const objects = new TestObjects([Cart]);
+  const cart = objects.object(Cart, "a");
+  const causeOf = (call: Promise<unknown>) => call.then(String, (error) => String(error.cause));
+  await cart.add();
+  assert.deepEqual(
+    await Promise.all([cart.pay("first"), cart.add(), cart.total("query"), cart.pay("second")].map(causeOf)),
+    ["TypeError: first", "2", "TypeError: query", "TypeError: second"],
+  );
+  assert.equal(await causeOf(cart.watch("total", "watch").next()), "TypeError: watch");
+  assert.equal(await causeOf(objects.find(Cart, "items", { query: "total" }).next()), "TypeError: no arguments");
+  assert.equal(await causeOf(objects.object(Cart, "guarded").add()), "TypeError: authorize");
+});

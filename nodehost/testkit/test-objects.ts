@@ -50,6 +50,7 @@ import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
+import { Causes } from "./test-causes.js";
 import { keysBothWays } from "./test-keys.js";
 import { pageRoute } from "./test-pages.js";
 
@@ -98,6 +99,7 @@ export class TestObjects extends Administration implements ObjectClient {
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
+  readonly #causes = new Causes();
   readonly #warnings = new CallWarnings();
   readonly #check = new OptionCheck("TestObjects");
   readonly #attachments = new Set<Attachment>();
@@ -138,7 +140,7 @@ export class TestObjects extends Administration implements ObjectClient {
     const effects = { replaced: this.#replaced, timers: { after: this.#after } };
     const application = new Application(
       { random, logger: silentLogger },
-      { showErrors: true, checksLateRows: true, effects },
+      { showErrors: true, checksLateRows: true, effects, onError: this.#causes.add },
     );
     this.#application = application;
     this.#effects = application.effects;
@@ -215,7 +217,9 @@ export class TestObjects extends Administration implements ObjectClient {
   };
 
   /**
-   * Returns the handle of one object, whose calls are made as `caller`. Exceptions of commands reject with their text.
+   * Returns the handle of one object, whose calls are made as `caller`. An exception of a command or query is the
+   * `cause` of the error with which the call rejects.
+   *
    * In place of the name it takes the options of a client, with `caller` among them. No call runs into `timeoutMs`.
    */
   object<Definition extends ObjectDefinition>(
@@ -259,16 +263,22 @@ export class TestObjects extends Administration implements ObjectClient {
     this.#resume();
     try {
       return await this.#replica.calls.call(call, {});
+    } catch (error) {
+      throw this.#causes.explain(error, call);
     } finally {
       await this.#settled();
     }
   }
 
-  #watchUntilClosed(query: Uint8Array, signals: readonly AbortSignal[], options?: ObjectWatchOptions) {
-    return this.#replica.reads.watch(query, {
-      ...options,
-      signal: AbortSignal.any([...signals, this.#closing.signal]),
-    });
+  async *#watchUntilClosed(query: Uint8Array, signals: readonly AbortSignal[], options?: ObjectWatchOptions) {
+    try {
+      yield* this.#replica.reads.watch(query, {
+        ...options,
+        signal: AbortSignal.any([...signals, this.#closing.signal]),
+      });
+    } catch (error) {
+      throw this.#causes.explain(error);
+    }
   }
 
   #idOf(call: Parameters<typeof namesOf>[0], idempotencyKey: string | undefined): CallId {
@@ -338,7 +348,11 @@ export class TestObjects extends Administration implements ObjectClient {
   ) {
     const { caller, others } = splitCaller(options, onWarning);
     await this.#started;
-    yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onWarning);
+    try {
+      yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onWarning);
+    } catch (error) {
+      throw this.#causes.explain(error);
+    }
   }
 
   /** Yields the appended rows of a collection, as a client's `follow` does for `options.caller`. */
@@ -423,6 +437,7 @@ export class TestObjects extends Administration implements ObjectClient {
   /** Resolves when all work has ended. Rejects if it was stopped. */
   async #settled(): Promise<void> {
     await nextTurn();
+    this.#causes.clear();
     if (this.#held.length === 0) return;
     const task = [...this.#machine.tasks.all.values()].find(({ dueMs }) => dueMs <= this.#nowMs);
     const next = task === undefined ? "" : `, next ${task.type}.${task.name || "alarm"} of ${JSON.stringify(task.key)}`;

@@ -1,0 +1,33 @@
+/**
+ * Gives the errors of `TestObjects` the exception of the application as their `cause`, so that a test shows the line
+ * that has thrown. An answer carries only a text, because on a host it passes through the log and the network.
+ */
+import type { ErrorHandler, ErrorSource } from "../../shared/env/error-tracker.js";
+import { isOpError } from "../../shared/errors.js";
+
+type Called = Pick<ErrorSource, "type" | "key" | "name">;
+
+export class Causes {
+  /** The exceptions whose calls have not failed yet, oldest first. */
+  #waiting: (Called & { readonly thrown: unknown })[] = [];
+
+  readonly add: ErrorHandler = (thrown, source) => {
+    if (source.kind === "call") this.#waiting.push({ ...source, thrown });
+  };
+
+  /** Returns `error`. Without `call`, as for a watch or a `find`, its cause is the latest exception. */
+  explain(error: unknown, call?: Called): unknown {
+    if (!isOpError(error) || error.code !== "DL_ERR_COMMAND_FAILED") return error;
+    const at = this.#waiting.findIndex(
+      ({ type, key, name }) => type === call?.type && key === call?.key && name === call?.name,
+    );
+    const [found] = call !== undefined && at < 0 ? [] : this.#waiting.splice(at, 1);
+    if (found === undefined) return error;
+    return Object.defineProperty(error, "cause", { value: found.thrown, writable: true, configurable: true });
+  }
+
+  /** Drops the exceptions that no call of the test has taken, such as those of the calls of effects. */
+  clear(): void {
+    this.#waiting = [];
+  }
+}
