@@ -22,7 +22,7 @@ import type {
 import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
 import { checkSteps, migrationOf } from "./migration.js";
 import { shown } from "./order.js";
-import type { InferredFrom, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
+import type { InferredFrom, NotAsync, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
@@ -34,7 +34,7 @@ type Synchronous<M> = {
   readonly [K in keyof M]: M[K] extends (...args: never[]) => never
     ? M[K]
     : M[K] extends (...args: never[]) => PromiseLike<unknown>
-      ? never
+      ? (...args: never[]) => NotAsync
       : M[K];
 };
 

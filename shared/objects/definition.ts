@@ -58,6 +58,8 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    * Sends a one-way message: runs a command of an object of the same keyspace later, exactly once. The message is
    * committed with this command, as in a transactional outbox. Nobody gets its answer.
    *
+   * A command that sends to its own type must not return this call, or TypeScript cannot infer that type: use braces.
+   *
    * @example
    * ```ts
    * import { defineObject } from "drumline/objects";

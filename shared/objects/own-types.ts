@@ -29,11 +29,14 @@ import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
+/** Stands where a promise is refused, so that the compiler's error ends with the reason. */
+export type NotAsync = "a command or query must not be async: do asynchronous work in an effect";
+
 /** Commands run synchronously, so one that returns a promise does not compile. */
 type Answering<M> = M extends (...args: never[]) => never
   ? unknown
   : M extends (...args: never[]) => PromiseLike<unknown>
-    ? never
+    ? NotAsync
     : unknown;
 
 type At<Parts, Name> = Name extends keyof Parts ? Parts[Name] : unknown;

@@ -51,3 +51,20 @@ test("the examples in comments compile against the types of the package", async 
   assert.equal(stdout + stderr, "");
   assert.equal(status, 0);
 });
+
+test("the compiler's error for an async command or query ends with the reason", async () => {
+  const moduleOf = (parts: string): string =>
+    `import { defineObject } from "drumline/objects"; defineObject("a", { initial: () => ({}), ${parts} });`;
+  const cwd = await createProject({
+    "command.ts": moduleOf("commands: { async pay({ state }) { return state; } }"),
+    "query.ts": moduleOf("commands: {}, queries: { async total({ state }) { return state; } }"),
+    "package.json": { type: "module" },
+    "tsconfig.json": { compilerOptions },
+  });
+  const compiler = join(ROOT, "node_modules/typescript-native/bin/tsc");
+  const errors = spawnSync(process.execPath, [compiler], { cwd, encoding: "utf8" }).stdout.split(/^(?=\S)/m);
+  assert.deepEqual(
+    errors.map((error) => /must not be async: .* in an effect"'\.\s*$/.test(error)),
+    [true, true],
+  );
+});

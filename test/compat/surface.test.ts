@@ -78,13 +78,18 @@ const MIGRATE_STEPS = [
   /^defineObject\(definition\): Omit<Hooks<.*\{ migrate\?\(state: any, from: number, .* is removed$/,
 ];
 
+/** A sentence stands where `never` stood. It accepts no promise either, which test/api/examples.test.ts shows. */
+const ASYNC_REASON = /^(Answering|Synchronous): is .*"a command or query must not be async: .*, was .*\? never : /;
+
 const BEFORE_03 = ["7bd38e7", "d0943532"];
 const BEFORE_04 = [...BEFORE_03, "ef507d80"];
 const BEFORE_05 = [...BEFORE_04, "fceb3eff"];
+const BEFORE_06 = [...BEFORE_05, "5b8cd093"];
 
 /** A difference is accepted only against the records from before it. Against later ones it would hide a new break. */
 function isAccepted(line: string, release: string): boolean {
   const matches = (...patterns: RegExp[]): boolean => patterns.some((pattern) => pattern.test(line));
+  if (BEFORE_06.includes(release) && matches(ASYNC_REASON)) return true;
   if (BEFORE_05.includes(release) && matches(...MORE_OPTIONAL, ...MIGRATE_STEPS)) return true;
   if (BEFORE_04.includes(release) && matches(...WIDER_BY_PARAMETER)) return true;
   return BEFORE_03.includes(release) && (Object.hasOwn(ACCEPTED, line) || matches(ASKS_FOR_LESS, MORE_PARTS));
