@@ -38,7 +38,7 @@ export const Room = defineObject("room", {
   "your-app.ts": `import type { App } from "drumline";
 export declare const app: App;`,
   "your-machine.ts": `import type { StateMachine } from "drumline";
-export declare const Machine: new (shardId: number, replicaId: number) => StateMachine;`,
+export declare const Machine: new () => StateMachine;`,
 };
 
 function entryPoint(name: string): string {
