@@ -107,7 +107,7 @@ export interface ObjectClient {
 
   /**
    * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
-   * one, without a gap or a repeat. The collection needs `follow: true`.
+   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs `follow: true`.
    *
    * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
    * later, give the `cursor` of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
