@@ -184,3 +184,13 @@ test("an invalid module is refused when a machine is created, invalid options at
     assert.throws(() => workerMachine(MODULE, options), hasCode("DL_ERR_INVALID_CONFIG"));
   }
 });
+
+test("heapMiB causes a warning if a flag of the process overrides it", (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  process.execArgv.push("--max-old-space-size=512");
+  t.after(() => process.execArgv.pop());
+  workerMachine(MODULE);
+  assert.equal(warn.mock.callCount(), 0);
+  workerMachine(MODULE, { heapMiB: 64 });
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /ignores heapMiB/);
+});

@@ -21,7 +21,10 @@ export interface WorkerMachineOptions<Kind extends Machine["kind"] = Machine["ki
   readonly exportName?: string;
   /** Maximum number of threads, shared by all machines. Default: one less than the number of cores, at least one. */
   readonly threads?: number;
-  /** Heap size of each thread, in MiB. Default: Node's. A machine that exceeds it ends its thread, not the host. */
+  /**
+   * Heap size of each thread, in MiB. Default: Node's. A machine that exceeds it ends its thread, not the host. In a
+   * process with `--max-old-space-size`, every thread gets that size instead.
+   */
   readonly heapMiB?: number;
 }
 
@@ -49,6 +52,7 @@ export function workerMachine(
   const { kind = "memory", exportName = "create", threads = Math.max(availableParallelism() - 1, 1) } = options;
   checkCount("threads", threads);
   if (options.heapMiB !== undefined) checkCount("heapMiB", options.heapMiB);
+  if (options.heapMiB !== undefined) warnIfOverridden();
   const pool = new MachineThreads({
     module: module.href,
     exportName,
@@ -63,6 +67,13 @@ export function workerMachine(
   const onDisk: OnDiskStateMachineFactory = async (shardId, replicaId, place) =>
     (await create(shardId, replicaId, place)).onDisk();
   return { memory, concurrent, onDisk }[kind];
+}
+
+/** V8's flags hold for all threads of a process, and win over the limits of a worker. */
+function warnIfOverridden(): void {
+  if (!/--max[-_]old[-_]space[-_]size/.test(`${process.execArgv} ${process.env["NODE_OPTIONS"]}`)) return;
+  const text = "workerMachine ignores heapMiB, because --max-old-space-size sets the heap of every thread";
+  process.emitWarning(text, "DrumlineWarning");
 }
 
 function checkCount(name: string, value: number): void {
