@@ -1,5 +1,6 @@
 /**
- * Builds a Next application whose route uses `connect` or `open`, as the argument says, and runs it with pages attached.
+ * Builds a Next application whose route and server page use `connect` or `open`, as the argument says, and runs it with
+ * pages attached.
  * Next sends telemetry and asks a registry for advisories, unless it is told not to.
  */
 import assert from "node:assert/strict";
@@ -20,14 +21,15 @@ const options = { data: join(process.cwd(), "data"), shards: 1, timeoutMs: 60_00
 const config = {
   experimental: { agentUpgrade: false, cpus: 1, turbopackMinify: false, turbopackSourceMaps: false },
   turbopack: { root },
-  ...(uses === "open" && { serverExternalPackages: ["drumline"] }),
 };
 
 const clients = {
   connect: `import { connect } from "drumline/objects";
     export const drumline = () => connect(process.env.DRUMLINE_HOSTS, { timeoutMs: 60_000 });`,
-  open: `import { open } from "drumline/server";
-    export const drumline = () => open({ objects: [Counter], ...${JSON.stringify(options)} });`,
+  open: `export async function drumline() {
+      const { open } = await import(/* webpackIgnore: true */ "drumline/server");
+      return open({ objects: [Counter], ...${JSON.stringify(options)} });
+    }`,
 };
 const files = {
   "package.json": '{ "type": "module" }',
@@ -42,16 +44,20 @@ const files = {
   "app/[key]/route.js": `import { Counter, drumline } from "../../drumline.js";
     export const POST = async (_, { params }) =>
       Response.json(await (await drumline()).object(Counter, (await params).key).add());`,
-  ...(uses === "connect" && {
-    "app/layout.js": "export default ({ children }) => <html><body>{children}</body></html>;",
-    "app/page.js": `"use client";
-      import { connect } from "drumline/browser";
-      import { useWatch } from "drumline/react";
-      const drumline = connect("/objects");
-      export default function Page() {
-        return <p>{useWatch(drumline.object("counter", "a"), "caller").value ?? "not known yet"}</p>;
-      }`,
-  }),
+  "app/layout.js": "export default ({ children }) => <html><body>{children}</body></html>;",
+  "app/page.js": `"use client";
+    import { connect } from "drumline/browser";
+    import { useWatch } from "drumline/react";
+    const drumline = connect("/objects");
+    export default function Page() {
+      return <p>{useWatch(drumline.object("counter", "a"), "caller").value ?? "not known yet"}</p>;
+    }`,
+  "app/on/server/page.js": `import { connection } from "next/server";
+    import { Counter, drumline } from "../../../drumline.js";
+    export default async function Page() {
+      await connection();
+      return <p>{await (await drumline()).object(Counter, "a").add()}</p>;
+    }`,
 };
 for (const [path, text] of Object.entries(files)) {
   mkdirSync(dirname(join(dir, path)), { recursive: true });
@@ -79,5 +85,7 @@ const drumline = await open({ objects: [Counter], ...options });
 drumline.attach(server, { path: "/objects", types: [Counter], authenticate: () => "ann" });
 assert.equal(await pageOf(port, "").object("counter", "a").add(), 3);
 assert.equal(await add(), "4");
-if (uses === "connect") assert.match(await (await fetch(`http://127.0.0.1:${port}/`)).text(), /<p>not known yet<\/p>/);
+const html = async (path) => (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+assert.match(await html("/"), /<p>not known yet<\/p>/);
+assert.match(await html("/on/server"), /<p>5<\/p>/);
 await finish(drumline);
