@@ -28,6 +28,8 @@ spec:
               args:
                 - |
                   drumline backup create --download /scratch/backup --config /etc/drumline/drumline.yaml --tls-dir /etc/drumline-tls
+                  ls /scratch/backup | grep -q '^shard-[1-9]' || { echo "the deployment has no shards" >&2; exit 1; }
+                  node -p 'String(require("/scratch/backup/backup.json").deploymentId)' > /scratch/id
                   tar czf /scratch/backup.tgz -C /scratch backup
               securityContext:
                 allowPrivilegeEscalation: false
@@ -43,8 +45,15 @@ spec:
               command: ["sh", "-ec"]
               args:
                 - |
-                  rclone copyto /scratch/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ).tgz"
-                  rclone delete --min-age 30d --include '*.tgz' "$BUCKET"
+                  id=$(cat /scratch/id)
+                  owner=$(rclone lsf --include 'owner-*' "$BUCKET")
+                  if [ "${owner:-owner-$id}" != "owner-$id" ]; then
+                    echo "$BUCKET belongs to another deployment: restore first" >&2
+                    exit 1
+                  fi
+                  rclone copyto /scratch/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ)_$id.tgz"
+                  rclone touch "$BUCKET/owner-$id"
+                  rclone delete --min-age 30d --include "*_$id.tgz" "$BUCKET"
               env:
                 - { name: BUCKET, value: "offsite:shop-backups" }
                 - { name: RCLONE_CONFIG, value: /etc/rclone/rclone.conf }

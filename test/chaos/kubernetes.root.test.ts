@@ -49,7 +49,9 @@ async function copyToBucket(t: TestContext, pods: Pods): Promise<void> {
   copyFileSync(bucket.config, join(pods.dir, "rclone.conf"));
   await pods.follow(printed(README, "cronjob.yaml"));
   await pods.runJob("drumline-offsite");
-  command("tar", "xzf", join(bucket.directory, readdirSync(bucket.directory).join()), "-C", pods.dir);
+  const [copy = "", owner] = readdirSync(bucket.directory).sort();
+  assert.equal(owner, `owner-${/_(\d+)\.tgz$/.exec(copy)?.[1]}`);
+  command("tar", "xzf", join(bucket.directory, copy), "-C", pods.dir);
   assert.match(command(process.execPath, DRUMLINE, "backup", "verify", join(pods.dir, "backup")), /^keyspace main: /m);
 }
 

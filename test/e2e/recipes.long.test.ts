@@ -1,6 +1,6 @@
 /**
- * Runs the recipes for a copy off the machines and for reports as the manual prints them, on the shop example in one
- * process. The copy from Kubernetes runs in test/chaos/kubernetes.root.test.ts.
+ * Runs the recipes for a copy off the machines, for undoing a mistake and for reports as the manual prints them, on the
+ * shop example in one process. The copy from Kubernetes runs in test/chaos/kubernetes.root.test.ts.
  */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
@@ -21,9 +21,11 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { DRUMLINE, ROOT } from "./kit.js";
 
 const BACKUPS = "docs/operate/backups.md";
+const RECOVERY = "docs/operate/recovery.md";
 const REPORTS = "docs/operate/reports.md";
 /** Starts faster than npx, and never asks a registry. */
 const NPX = 'npx() { PATH="node_modules/.bin:$PATH" "$@"; }';
+const NO_RCLONE = skipWithoutRclone();
 const DAY_MS = 86_400_000;
 /** Tea has so many deliveries that an export writes them in lines of their own. */
 const DELIVERIES = { cocoa: 1, coffee: 3, tea: 3_000 };
@@ -51,9 +53,10 @@ class Project {
     return drumline;
   }
 
+  /** As in a terminal, the shell goes on after a command that fails. */
   async type(commands: string): Promise<string> {
     const options = { cwd: this.dir, env: this.env, timeout: HANG_MS };
-    return (await promisify(execFile)("sh", ["-ec", `${NPX}\n${commands}`], options)).stdout;
+    return (await promisify(execFile)("sh", ["-c", `${NPX}\n${commands}`], options)).stdout;
   }
 }
 
@@ -96,54 +99,112 @@ async function checkChecklist(project: Project): Promise<void> {
   }
 }
 
-test("a copy in a bucket is kept for 30 days, is missed when it lapses, and restores a lost disk", {
-  skip: skipWithoutRclone(),
-}, async (t) => {
+/** A project with offsite.sh, and its bucket. */
+async function withBucket(t: TestContext) {
   const bucket = await startBucket(t);
   const project = new Project(await createProject({ "offsite.sh": printed(BACKUPS, "rclone copyto") }));
   project.env["RCLONE_CONFIG"] = bucket.config;
   symlinkSync(project.dir, join(project.dir, "shop"));
-  const [copy, alert] = [cronCommand("sh offsite.sh"), cronCommand("--max-age")];
-  const stored = (): string[] => readdirSync(bucket.directory).sort();
-  assert.notEqual(await project.type(alert), "", "the bucket is empty");
-  for (const days of [31, 29, 2]) {
-    const [file, time] = [join(bucket.directory, `2000-${days}.tgz`), new Date(Date.now() - days * DAY_MS)];
-    writeFileSync(file, "");
-    utimesSync(file, time, time);
-  }
+  const stored = (): string[] => readdirSync(bucket.directory).filter((name) => name.endsWith(".tgz"));
+  const age = async (name: string, days: number): Promise<void> => {
+    const time = new Date(Date.now() - days * DAY_MS);
+    await project.type(`rclone touch --timestamp ${time.toISOString().slice(0, 19)} offsite:shop-backups/${name}`);
+    utimesSync(join(bucket.directory, name), time, time);
+    assert.ok(!(await project.type("rclone lsf --max-age 1d offsite:shop-backups")).includes(name));
+  };
+  return { project, directory: bucket.directory, stored: () => stored().sort(), age };
+}
 
-  await assert.rejects(project.type(copy), /not a data directory/);
-  assert.deepEqual(stored(), ["2000-2.tgz", "2000-29.tgz", "2000-31.tgz"], "a backup that fails removes nothing");
+test("a copy in a bucket is kept for 30 days, and is missed when it lapses", { skip: NO_RCLONE }, async (t) => {
+  const { project, directory, stored, age } = await withBucket(t);
+  const [copy, alert] = [cronCommand("sh offsite.sh"), cronCommand("--max-age")];
+  assert.notEqual(await project.type(alert), "", "the bucket is empty");
+  const drumline = await project.open(t);
+  await project.type(copy);
+  assert.equal(await project.type(alert), "");
+  const [first = ""] = stored();
+  const [expired, kept] = [first.replace(/^\d{4}/, "2000"), first.replace(/^\d{4}/, "2001")];
+  for (const name of [expired, kept]) writeFileSync(join(directory, name), "");
+  await age(expired, 31);
+  await age(kept, 29);
+  await age(first, 2);
   assert.notEqual(await project.type(alert), "", "the newest copy is two days old");
 
-  const first = await project.open(t);
-  await project.type(copy);
-  assert.deepEqual(stored().slice(0, -1), ["2000-2.tgz", "2000-29.tgz"]);
-  assert.equal(await project.type(alert), "");
+  await assert.rejects(project.type(copy.replace("./data", "./nowhere")));
+  assert.deepEqual(stored(), [expired, kept, first], "a backup that fails removes nothing");
 
-  await trade(t, first);
-  const before = await all(first.export());
   const unit = readFileSync(join(ROOT, "deploy/offsite/drumline-offsite.service"), "utf8");
   await project.type((/^ExecStart=(.*)$/m.exec(unit)?.[1] ?? "").replace("/var/lib/drumline", "."));
-  assert.equal(stored().length, 4);
+  const after = stored();
+  assert.deepEqual(after.slice(0, -1), [kept, first]);
+  assert.equal(await project.type(alert), "");
+
+  await project.type("npx drumline keyspace delete main --shards --yes --master ./data");
+  await assert.rejects(project.type(copy), /the deployment has no shards/);
+  assert.deepEqual(stored(), after);
   assert.deepEqual(
     readdirSync(join(project.dir, "tmp")).filter((name) => name.startsWith("offsite")),
     [],
   );
+  await drumline.close();
+});
+
+test("a machine that comes back empty leaves the bucket alone until it is restored", { skip: NO_RCLONE }, async (t) => {
+  const { project, directory, stored, age } = await withBucket(t);
+  const [copy, restore] = [cronCommand("sh offsite.sh"), printed(BACKUPS, "rclone cat")];
+  await assert.rejects(project.type(restore), /the bucket is empty/);
+  const first = await project.open(t);
+  await trade(t, first);
+  const before = await all(first.export());
+  await project.type(copy);
+  const [good = ""] = stored();
+  await age(good, 31);
   await first.close();
   rmSync(join(project.dir, "data"), { recursive: true });
 
   const second = await project.open(t);
-  assert.deepEqual(await all(second.export()), []);
-  await project.type(printed(BACKUPS, "rclone cat"));
+  await assert.rejects(project.type(copy), /belongs to another deployment/);
+  assert.deepEqual(stored(), [good]);
+
+  await project.type(`tar xzf "${join(directory, good)}"`);
+  writeFileSync(join(directory, "9999.tgz"), "not an archive");
+  await assert.rejects(project.type(restore), /tar:/);
+  assert.deepEqual(await all(second.export()), [], "./backup is not restored in the place of a damaged copy");
+  await assert.rejects(project.type(copy), /belongs to another deployment/);
+  rmSync(join(directory, "9999.tgz"));
+
+  await project.type(restore);
+  await project.type(copy);
+  assert.deepEqual(stored().slice(0, -1), [good], "the new deployment keeps the copies of the old one");
+  await assert.rejects(project.type(restore), /nothing is lost|exists/);
   await checkChecklist(project);
   await second.close();
   assert.deepEqual(await all((await project.open(t)).export()), before);
 });
 
+test("the recipes that undo a mistake change nothing once their copy is gone", async (t) => {
+  const project = new Project(await createProject({}));
+  project.env["DRUMLINE_MASTER"] = "./data";
+  const drumline = await project.open(t);
+  await trade(t, drumline);
+  await project.type(printed(BACKUPS, "backup verify"));
+  const exported = () => project.type("npx drumline object export main");
+  const before = await exported();
+  for (const recipe of [printed(RECOVERY, "object import"), printed(RECOVERY, "keyspace promote")]) {
+    await project.type(`echo '{"type":"order","key":"o-1","state":{}}' > wrong.jsonl`);
+    await project.type("npx drumline object import main wrong.jsonl --replace");
+    assert.notEqual(await exported(), before);
+    await project.type(printed(RECOVERY, "--as yesterday"));
+    await project.type(recipe);
+    assert.equal(await exported(), before);
+    await assert.rejects(project.type(recipe), /DL_ERR_KEYSPACE_NOT_FOUND/);
+    assert.equal(await exported(), before);
+  }
+});
+
 const NO_DUCKDB = spawnSync("duckdb", ["--version"]).status === 0 ? false : "needs duckdb";
 
-test("the sums of a report equal those of the objects", { skip: NO_DUCKDB }, async (t) => {
+test("each run of a report has the present sums of the objects", { skip: NO_DUCKDB }, async (t) => {
   const files = {
     "report.sql": printed(REPORTS, "CREATE VIEW"),
     ".duckdbrc": "SET autoinstall_known_extensions = false;\n",
@@ -151,7 +212,14 @@ test("the sums of a report equal those of the objects", { skip: NO_DUCKDB }, asy
   const project = new Project(await createProject(files));
   const drumline = await project.open(t);
   await trade(t, drumline);
-  const output = await project.type(printed(REPORTS, "duckdb -csv"));
+  const report = printed(REPORTS, "duckdb -csv");
+  const earlier = await project.type(report);
+  await drumline.object(Stock, "tea").supply(5, 250);
+  // Half of an emoji, and a text that only looks like one in JSON.
+  await drumline.import([{ type: "order", key: "odd", state: { notes: ["\u{1F375}".slice(0, 1), "\\ud83c"] } }]);
+  const output = await project.type(report);
+  assert.notEqual(output, earlier);
+  assert.match(readFileSync(join(project.dir, "objects.jsonl"), "utf8"), /"notes":\["","\\\\ud83c"\]/);
   assert.match(readFileSync(join(project.dir, "objects.jsonl"), "utf8"), /"collection":"deliveries"/);
 
   const orders = await Promise.all(
@@ -173,4 +241,23 @@ test("the sums of a report equal those of the objects", { skip: NO_DUCKDB }, asy
       .filter((line) => /^\w+,/.test(line)),
     [...joined, ...summed],
   );
+
+  await drumline.close();
+  await assert.rejects(project.type(report), { stdout: "" }, "a backup that fails prints no old figures");
+  rmSync(join(project.dir, "data"), { recursive: true });
+  await project.open(t);
+  assert.doesNotMatch(await project.type(report), /^tea,/m);
+});
+
+test("a client runs as an ES module of esbuild, with the banner of the manual", async (t) => {
+  const client = `import { connect } from "drumline/objects";
+    const drumline = await connect(process.argv[2], { timeoutMs: ${HANG_MS} });
+    console.log(await drumline.object("stock", "tea").free());
+    drumline.close();`;
+  const project = new Project(await createProject({ "client.mjs": client }));
+  const { addresses } = await project.open(t);
+  const banner = /--banner:js=".*"/.exec(readFileSync(join(ROOT, "docs/objects/frameworks.md"), "utf8"))?.[0];
+  const esbuild = join(ROOT, "node_modules/.bin/esbuild");
+  await project.type(`"${esbuild}" client.mjs --bundle --platform=node --format=esm ${banner} --outfile=bundle.mjs`);
+  assert.equal(await project.type(`node bundle.mjs "${addresses.api}"`), "0\n");
 });
