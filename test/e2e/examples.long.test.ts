@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { DiskStore } from "../../examples/disk-store.js";
+import { hasSqlite, NEEDS_NODE } from "../../examples/sql/sqlite.js";
 import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
@@ -18,6 +19,15 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   multigroup: [/^shards led by each host: 10, 10, 10$/, /^30 shards, sum of each: 200$/],
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
+  sql: [
+    /^300 books are in the SQLite files of 3 hosts$/,
+    / s: lend book 7: 1 row changed$/,
+    / s: lend it again: refused \(CHECK constraint failed/,
+    / s: host\.down: /,
+    / s: operation\.opened: .* replace: lost replica/,
+    / s: the shard has three voters again$/,
+    /^the new replica says \[\{"shelf":"novels","books":200,"copies":199\},\{"shelf":"poetry","books":100,"copies":100\}\]$/,
+  ],
   chat: [/^here: ann, bob$/, /^bob reads ann: hello$/, /^bob in ann's own room: DL_ERR_NOT_AUTHORIZED$/],
   shop: [
     /^the page lists the open order: true$/,
@@ -50,7 +60,7 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
 const cwd = findTrees().root;
 
 for (const [name, shows] of Object.entries(SHOWS)) {
-  test(`example ${name}`, async () => {
+  test(`example ${name}`, { skip: name === "sql" && !hasSqlite && NEEDS_NODE }, async () => {
     const main = fileURLToPath(new URL("../../examples/main.js", import.meta.url));
     const { code, lines, errors } = await runProgram([main, name], { cwd, stallMs: 180_000 });
     assert.equal(code, 0, errors);
