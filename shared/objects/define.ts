@@ -51,7 +51,8 @@ const NAME = /^[A-Za-z][\w.-]{0,63}$/;
 /** Names of collections, indexes and effects. */
 const PART_NAME = /^\P{C}{1,64}$/u;
 const KEY_CHARS_MAX = 1024;
-const SCHEMAS = "an array with Number, String, Boolean or a schema for each argument";
+const SCHEMAS =
+  "an array with Number, String, Boolean or a schema, such as z.instanceof(Uint8Array), for each argument";
 const NAMED_PARTS = {
   collections: { max: LIMITS.objectCollectionsMax, example: "{ messages: collection() }" },
   indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: { version: 1, value: (state) => state.name } }" },
