@@ -1,6 +1,6 @@
 /**
- * Types the lines of README.md into one shell, in the order in which they are printed: the first object, the cluster,
- * its repair and its end. Only the ports differ. Runs once with `drumline broker` and once with nats-server.
+ * Types the lines of README.md into one shell, in the order in which they are printed: the cluster, its repair and its
+ * end, and the first object. Only the ports differ. Runs once with `drumline broker` and once with nats-server.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -94,7 +94,7 @@ async function createProject(): Promise<string> {
 
 /** The lines of the README, with a free port for each of its own. */
 async function readLines(natsPort: number): Promise<string[]> {
-  const lines = [...linesOf("README.md", OBJECT), ...linesOf("README.md", CLUSTER)];
+  const lines = [...linesOf("README.md", CLUSTER), ...linesOf("README.md", OBJECT)];
   const named = [...new Set(lines.flatMap((line) => line.match(/\b7\d\d0\b/g) ?? []))];
   const free = await freePortTriples(named.length);
   return lines.map((line) =>
