@@ -10,6 +10,7 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type AdoptEntry, compareMembership } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec } from "./create-shards.js";
@@ -67,8 +68,7 @@ function checkMembers(view: PlanView, { shardId, membership }: AdoptEntry): void
     const what = `replica ${replicaId} of shard ${shardId} is at ${target}, expected the id of a host`;
     throw new OpError("DL_ERR_REJECTED", `${what}: replace it with a member that is addressed by host id`);
   }
-  const fresh = (hostId: string): boolean => view.detector.hosts.get(hostId)?.fresh === true;
-  if (view.image.leaderOf(shardId, fresh) !== undefined) return;
+  if (new CurrentReports(view).leaderOf(shardId) !== undefined) return;
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no reachable leader`);
 }
 

@@ -7,7 +7,6 @@ import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import type { HostId } from "../../shared/types/ids.js";
 import {
   areFirstSlots,
   checkSupported,
@@ -22,6 +21,7 @@ import {
   type ShardRecord,
   type ShardSpec,
 } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
@@ -121,11 +121,10 @@ function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, a
 }
 
 /** True if the shard has no leader, and the host of its first replica is silent or has lost its data. */
-function hasLostItsHost({ db, detector, image }: PlanView, { shardId, bootstrap }: ShardRecord): boolean {
-  const fresh = (hostId: HostId): boolean => detector.hosts.get(hostId)?.fresh === true;
-  const isThere = ({ hostId, dataSetId }: ReplicaPlace) =>
-    fresh(hostId) && db.hosts.get(hostId)?.dataSetId === dataSetId;
-  return image.leaderOf(shardId, fresh) === undefined && !bootstrap.every(isThere);
+function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): boolean {
+  const current = new CurrentReports(view);
+  const isThere = ({ hostId, dataSetId }: ReplicaPlace) => current.of(hostId)?.dataSetId === dataSetId;
+  return current.leaderOf(shardId) === undefined && !bootstrap.every(isThere);
 }
 
 /** The other shards know the lost one by its id, so all begin again. No client has seen them. */

@@ -5,9 +5,11 @@
  * Invariants: however many times were missed, one backup makes up for them. A backup whose master ends is begun once
  * more, not again and again, because the backup may be what ends the masters.
  */
+
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type BackupScheduleRecord, supports } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { BackupOptions } from "./backup/backup.js";
 import { nextTime } from "./cron.js";
@@ -122,8 +124,8 @@ export class BackupSchedule {
   /** Rebuilt masters may lack shards, and their backup could push out the backup that is being restored. */
   #canMakeUp({ db, image, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;
-    const isLed = (shardId: number): boolean =>
-      image.replicasOf(shardId).some(({ hostId, info }) => info?.isLeader && detector.hosts.get(hostId)?.fresh);
+    const current = new CurrentReports({ detector, image });
+    const isLed = (shardId: number): boolean => current.replicasOf(shardId).some(({ info }) => info?.isLeader);
     const isWhole = [...db.shards.values()].every(({ shardId, tombstone }) => tombstone || isLed(shardId));
     return isWhole || nowMs - this.#followedAtMs >= SHARDS_WAIT_MS;
   }

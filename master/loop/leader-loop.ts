@@ -276,12 +276,6 @@ export class LeaderLoop {
     };
   }
 
-  /** Tells whether the latest report of a host is current. */
-  fresh(): (hostId: HostId) => boolean {
-    const { hosts } = this.#options.detector.view();
-    return (hostId) => hosts.get(hostId)?.fresh === true;
-  }
-
   #follow(): void {
     if (this.#leadershipProof.taken === undefined) return;
     this.#leadershipProof.giveUp();

@@ -2,6 +2,7 @@
  * One master process: opens shard 0 and connects it with the bus, the failure detector and the leader loop. This file
  * only composes parts; it makes no decisions.
  */
+
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
 import { signedBus } from "../../shared/bus/signed-bus.js";
@@ -14,6 +15,7 @@ import { encodeRegistryView } from "../../shared/wire/index.js";
 import type { Command, HostRecord } from "../db/index.js";
 import {
   type ClockStep,
+  CurrentReports,
   DeploymentClock,
   type DetectTiming,
   FailureDetector,
@@ -255,7 +257,10 @@ export class Master {
   }
 
   #registrySource(): RegistrySource {
-    return { db: this.store.view(), image: this.image, fresh: this.loop.fresh() };
+    return {
+      db: this.store.view(),
+      current: new CurrentReports({ detector: this.detector.view(), image: this.image }),
+    };
   }
 
   /** Stops listening, hands over the leadership, and closes the replica of shard 0. The caller closes the bus. */

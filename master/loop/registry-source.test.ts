@@ -6,11 +6,10 @@ import type { RegistryView } from "../../shared/types/control.js";
 import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyCommand, type Command, type MasterState } from "../db/index.js";
-import { ObservationImage } from "../detect/index.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 
 function sourceOf(state: MasterState): RegistrySource {
-  return { db: state.view(), image: new ObservationImage(1_000), fresh: () => true };
+  return { db: state.view(), current: { leaderOf: () => undefined } };
 }
 
 function apply(state: MasterState, command: Command): void {

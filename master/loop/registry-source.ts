@@ -19,7 +19,7 @@ import {
   type ShardRecord,
   slotsByShard,
 } from "../db/index.js";
-import type { ObservationView } from "../detect/index.js";
+import type { CurrentReports } from "../detect/index.js";
 
 const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
@@ -33,8 +33,7 @@ const IDS_PER_PAGE = 10_000;
 
 export interface RegistrySource {
   readonly db: MasterView;
-  readonly image: ObservationView;
-  readonly fresh: (hostId: HostId) => boolean;
+  readonly current: Pick<CurrentReports, "leaderOf">;
 }
 
 export class Registry {
@@ -97,9 +96,9 @@ export class Registry {
   /** A parent and its children are published in one part, and before all other news, because calls wait for them. */
   #ofNewSplits(db: MasterView): ShardId[] {
     const published = openSplits(db).filter(({ stage }) => stage === "published");
-    const fresh = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
+    const added = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
     this.#splitIds = published.map(({ splitId }) => splitId);
-    return fresh.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
+    return added.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
   }
 
   /** A copy appears, changes its name and replaces a deleted keyspace without any operation. */
@@ -183,13 +182,13 @@ function shardsAfter(
   return { shards: shardsOf(source, shardIds), nextShardId, afterShardId, throughShardId };
 }
 
-function shardsOf({ db, image, fresh }: RegistrySource, shardIds: Iterable<ShardId>): RegistryShard[] {
+function shardsOf({ db, current }: RegistrySource, shardIds: Iterable<ShardId>): RegistryShard[] {
   const shards: RegistryShard[] = [];
   const slots = slotsByShard(db.keyspaces);
   for (const shardId of shardIds) {
     const shard = db.shards.get(shardId);
     if (shard === undefined || shard.tombstone) continue;
-    const claim = image.leaderOf(shardId, fresh);
+    const claim = current.leaderOf(shardId);
     const own = isRestoring(shard) ? undefined : slots.get(shardId);
     const isCopy = own !== undefined && db.keyspaces.get(own.keyspace)?.isCopy === true;
     const split = retirementOf(db, shardId);

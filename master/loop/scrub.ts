@@ -14,6 +14,7 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type MasterView, retirementOf, type ShardRecord } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import { judge, type PlanView, type StateAnswer, type Verdict } from "../plan/index.js";
 
 const CALL_MS = 5_000;
@@ -180,7 +181,7 @@ export class Scrubber {
     const unchecked = (text: string): Checked => ({ kind: "unchecked", replicaIds: [], text, index: 0 });
     if (view === undefined) return unchecked("this master is no longer the leader");
     if (shard?.confirmed === undefined || shard.tombstone) return unchecked("it is being created or deleted");
-    const leader = view.image.leaderOf(shardId, (hostId) => view.detector.hosts.get(hostId)?.fresh === true);
+    const leader = new CurrentReports(view).leaderOf(shardId);
     const apiAddress = leader === undefined ? undefined : apiOf(view, leader.hostId);
     if (apiAddress === undefined) return unchecked("no reachable leader");
     const index = await this.#options.source.mark(apiAddress, shardId);
@@ -274,9 +275,8 @@ function dataMembers({ confirmed }: ShardRecord): Member[] {
 }
 
 /** Undefined if the host does not report. */
-function apiOf({ db, detector }: PlanView, hostId: HostId): string | undefined {
-  const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
-  return apiAddress === "" || detector.hosts.get(hostId)?.fresh !== true ? undefined : apiAddress;
+function apiOf(view: PlanView, hostId: HostId): string | undefined {
+  return new CurrentReports(view).of(hostId)?.apiAddress || undefined;
 }
 
 /** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */

@@ -4,7 +4,7 @@
  */
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
-import type { HostView } from "../detect/index.js";
+import { CurrentReports, type HostView } from "../detect/index.js";
 import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
@@ -19,6 +19,7 @@ const LARGE_BYTES = 4 * 1024 * 1024;
 
 export class PlanContext {
   readonly view: PlanView;
+  readonly current: CurrentReports;
   /** Time of the effective clock. */
   readonly nowMs: number;
   readonly seed: number;
@@ -50,6 +51,7 @@ export class PlanContext {
 
   constructor(view: PlanView, nowMs: number, seed: number) {
     this.view = view;
+    this.current = new CurrentReports(view);
     this.nowMs = nowMs;
     this.seed = seed;
     for (const operation of view.db.operations.values()) this.#count(operation);
@@ -145,12 +147,6 @@ export class PlanContext {
     return this.view.detector.hosts.get(hostId);
   }
 
-  /** True if the host's report is current, its data set is the registered one, and its directory is not refused. */
-  readonly fresh = (hostId: HostId): boolean => {
-    const host = this.host(hostId);
-    return host?.fresh === true && host.state !== "Wiped" && host.state !== "Refused";
-  };
-
   /** Why other hosts cannot reach this host although masters hear it; empty = they can. */
   whyIsolated(hostId: HostId): string {
     const host = this.host(hostId);
@@ -164,7 +160,7 @@ export class PlanContext {
   steadyDataSet(hostId: HostId): DataSetId | undefined {
     if (this.#steady.has(hostId)) return this.#steady.get(hostId);
     const record = this.view.db.hosts.get(hostId);
-    const stays = record !== undefined && this.whySheds(hostId) === undefined && this.fresh(hostId);
+    const stays = record !== undefined && this.whySheds(hostId) === undefined && this.current.has(hostId);
     const dataSetId = stays ? record.dataSetId : undefined;
     this.#steady.set(hostId, dataSetId);
     return dataSetId;
@@ -236,7 +232,7 @@ export class PlanContext {
   }
 
   get #retiredCounts(): RetiredCounts {
-    this.#retired ??= retiredCounts(this.view, this.fresh);
+    this.#retired ??= retiredCounts(this.view.db, this.current);
     return this.#retired;
   }
 
@@ -269,7 +265,7 @@ export class PlanContext {
 
   /** True if the shard has at least `LARGE_BYTES`; false if its leader reports no size. */
   isLarge(shardId: ShardId): boolean {
-    return (this.view.image.leaderOf(shardId, this.fresh)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
+    return (this.current.leaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }
 
   /** Counts a repair that adds a replica to the host, if it copies a large shard. */
@@ -279,7 +275,7 @@ export class PlanContext {
 
   /** What a replica of the shard takes of a heap; 0 if it takes none, or its leader does not say. */
   heapBytesOf(shardId: ShardId): number {
-    return this.view.image.leaderOf(shardId, this.fresh)?.info.load?.heapBytes ?? 0;
+    return this.current.leaderOf(shardId)?.info.load?.heapBytes ?? 0;
   }
 
   incomingHeap(hostId: HostId): number {

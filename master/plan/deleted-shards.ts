@@ -42,7 +42,7 @@ function isSomewhere({ view }: PlanContext, shardId: ShardId): boolean {
 /** True if all hosts have listed their data. Removed hosts never return; any other host may return with its data. */
 function allNotified(ctx: PlanContext): boolean {
   for (const { hostId, removed } of ctx.view.db.hosts.values()) {
-    if (!removed && (!ctx.fresh(hostId) || ctx.view.image.dataOn(hostId, 0) === undefined)) return false;
+    if (!removed && (!ctx.current.has(hostId) || ctx.view.image.dataOn(hostId, 0) === undefined)) return false;
   }
   return true;
 }

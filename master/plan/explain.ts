@@ -23,10 +23,11 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
     lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);
   if (facts !== undefined) {
     const { configChangeIndex, lineage } = facts.membership;
-    const { quorum, margin } = facts;
+    const { quorum, margin, verdict } = facts;
     const leader = facts.leader === undefined ? "none known" : `replica ${facts.leader.info.replicaId}`;
     lines.push(
       `leader ${leader}; membership ${configChangeIndex}, lineage ${lineage}; quorum ${quorum}, margin ${margin}`,
+      `the leader is ${verdict.leader}, and the quorum is ${verdict.quorum}`,
     );
     for (const m of facts.members) {
       const words = [

@@ -9,14 +9,7 @@ import { PlanContext } from "./context.js";
 import { diskOf } from "./placement/disk-load.js";
 import { readersOf } from "./placement/non-votings.js";
 import { crowdingOf, placeReplica, whyUnfit } from "./placement/placement.js";
-import {
-  type Held,
-  hostsHolding,
-  isQuorumLost,
-  type MemberFacts,
-  type ShardFacts,
-  shardFacts,
-} from "./shard-status.js";
+import { type Held, hostsHolding, type MemberFacts, type ShardFacts, shardFacts } from "./shard-status.js";
 import type { PlanView, Reason } from "./types.js";
 
 export interface DrainForecast {
@@ -96,7 +89,7 @@ function membersOn(ctx: PlanContext, shard: ShardRecord, hosts: ReadonlySet<Host
 
 /** A temporary state: an election, or a new membership that is not confirmed yet. */
 function whyLater(facts: ShardFacts): string | undefined {
-  if (facts.leader !== undefined || facts.inconsistent !== "" || isQuorumLost(facts)) return undefined;
+  if (facts.leader !== undefined || facts.inconsistent !== "" || facts.verdict.quorum !== "confirmed") return undefined;
   return "no leader is known at the moment";
 }
 

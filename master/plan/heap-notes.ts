@@ -14,7 +14,7 @@ const REMEDY = "add a host, or raise --max-old-space-size";
 export function heapNotes(view: PlanView, plan: Plan): string[] {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shareOf = ({ hostId }: HostRecord): number => heapShare(view.image.report(hostId)?.load);
-  const hosts = ctx.hosts.filter(({ hostId }) => ctx.fresh(hostId)).sort((a, b) => shareOf(a) - shareOf(b));
+  const hosts = ctx.hosts.filter(({ hostId }) => ctx.current.has(hostId)).sort((a, b) => shareOf(a) - shareOf(b));
   const warned = hosts.toReversed().flatMap(({ hostId }) => {
     const warning = heapWarning(view.image.report(hostId)?.load);
     return warning === "" ? [] : `host ${hostId}: ${warning}`;

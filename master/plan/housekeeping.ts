@@ -3,8 +3,8 @@
  * replicas where their data is, and stopping and removing zombies (replicas that are not members).
  *
  * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. A zombie
- * is touched only if the shard's leader confirms, at an index not below the zombie's own, that it is not a member
- * (D14). It is stopped at once; its data is removed after the hold time.
+ * is touched only if the shard's leader confirms, at an index not below the zombie's own, that it is not a member,
+ * because the masters' own record may be behind. It is stopped at once; its data is removed after the hold time.
  */
 import type { HostAction } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -45,12 +45,12 @@ export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
 }
 
 function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaId, hostId: HostId): boolean {
-  if (!ctx.fresh(hostId) || ctx.host(hostId)?.state === "Stopping") return false;
+  if (ctx.host(hostId)?.state === "Stopping") return false;
   const { image, db } = ctx.view;
   if (ctx.isQuarantined(shard.shardId, replicaId)) return false;
   // A replica must never start under its old id on another data set.
   const startedOn = shard.dataSets.get(replicaId);
-  const dataSetId = image.report(hostId)?.dataSetId;
+  const dataSetId = ctx.current.of(hostId)?.dataSetId;
   if (dataSetId === undefined || dataSetId !== db.hosts.get(hostId)?.dataSetId) return false;
   if (startedOn !== undefined && startedOn !== dataSetId) return false;
   if (image.replicaOn(hostId, shard.shardId, replicaId) !== undefined) return false;
@@ -89,9 +89,9 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: string[] = [];
-  const leader = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
-  for (const seen of ctx.view.image.replicasOf(shard.shardId)) {
-    if (!ctx.fresh(seen.hostId) || isWanted(ctx, shard, seen)) continue;
+  const leader = ctx.current.leaderOf(shard.shardId);
+  for (const seen of ctx.current.replicasOf(shard.shardId)) {
+    if (isWanted(ctx, shard, seen)) continue;
     const name = `replica ${seen.replicaId} on ${seen.hostId}`;
     const doubt = whyNotZombie(shard, seen, leader);
     if (doubt !== undefined) {

@@ -167,8 +167,7 @@ function* passAll(ctx: PlanContext, tombstones: TombstoneCollector): Generator<v
     if (!tombstone && pass.status.health !== "healthy") ailing += 1;
     // A shard that never had a leader does not mean that reports are missing.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
-    if (hadLeader && ctx.view.image.leaderOf(shardId, ctx.fresh) === undefined && isAwaited(ctx, shard))
-      leaderless += 1;
+    if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) leaderless += 1;
     if (!isSettled(ctx, pass)) open.push(shardId);
     if (isIdle(pass) && pass.confirm === undefined) continue;
     if (isWanting(pass)) passes.push(pass);

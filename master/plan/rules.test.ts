@@ -1,6 +1,3 @@
-/**
- * Tests rules one by one where the simulated worlds would miss a fault, because other rules also prevent the damage.
- */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -58,10 +55,11 @@ function guardFacts(voters: number, live: number, learnerLive: boolean): ShardFa
   const lists = { members: [...list, learner], voters: list, nonVotings: [learner], witnesses: [] };
   const readers = { wanted: 0, missing: [], surplus: [100] };
   const rest = { readers, operation: undefined, toConfirm: undefined, inconsistent: "", quorum, margin: live - quorum };
-  return { shard, membership: shard.confirmed, leader, ...lists, ...rest };
+  const { verdict } = shardFacts(new PlanContext(world.view(), 0, 0), shard, shard.confirmed);
+  return { shard, membership: shard.confirmed, leader, verdict, ...lists, ...rest };
 }
 
-test("M1, D11: the guard allows a step exactly if live voters are a quorum before and after (1 to 6 voters)", () => {
+test("M1: the guard allows a step exactly if live voters are a quorum before and after (1 to 6 voters)", () => {
   const steps: readonly (readonly [MembershipStep, (v: number, l: number) => readonly [number, number]])[] = [
     [{ kind: "addNonVoting" }, (v, l) => [v, l]],
     [{ kind: "addWitness" }, (v, l) => [v + 1, l]],
@@ -198,7 +196,7 @@ test("CREATE is sent only to the data set for which the place was chosen", () =>
   assert.deepEqual(world.violations, []);
 });
 
-test("D14: a replica that an open operation is about to add is no zombie", () => {
+test("a replica that an open operation is about to add is no zombie", () => {
   const world = quietWorld(4);
   const { members, spare } = places(world);
   world.kill(members[0] ?? 0);
@@ -217,7 +215,7 @@ test("D14: a replica that an open operation is about to add is no zombie", () =>
   );
 });
 
-test("D14: a stray replica is left alone without a leader's confirmation, or if it knows a newer membership", () => {
+test("a stray replica is left alone without a leader's confirmation, or if it knows a newer membership", () => {
   const world = quietWorld(4);
   const { members, spare } = places(world);
   const host = world.host(spare[0] ?? 0);

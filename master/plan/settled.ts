@@ -19,7 +19,7 @@ export function isQuiet(ctx: PlanContext, shard: ShardRecord): boolean {
   if (m.witnesses.size > 0 || spec.witnesses > 0 || spec.placement.length > 0) return false;
   const { image } = ctx.view;
   if (image.countOf(shard.shardId) !== m.voters.size + m.nonVotings.size) return false;
-  const leader = image.leaderOf(shard.shardId, ctx.fresh);
+  const leader = ctx.current.leaderOf(shard.shardId);
   if (leader === undefined || isInSplit(ctx, shard.shardId, leader)) return false;
   const { info, membership } = leader;
   if (info.configChangeIndex !== m.configChangeIndex || info.lineage !== m.lineage) return false;

@@ -1,6 +1,6 @@
 /**
  * Applies all rules to one shard: confirm the membership → create, continue or open an operation → restarts → zombies;
- * and derives its status. Nothing here looks at another shard, so no shard can block another one (D18).
+ * and derives its status. Nothing here looks at another shard, so no shard can block another one.
  */
 
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -21,7 +21,7 @@ import { graceText, isLeaderStill, troubleLines } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-status.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
-import { isQuorumKnownLost, unheardLeader } from "./unheard.js";
+import { hasLeader, type ShardVerdict } from "./verdict.js";
 
 export interface ShardPass {
   readonly shard: ShardRecord;
@@ -84,13 +84,12 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = troubleLines(facts);
   const waits = [...stalls, graceText(ctx, facts), step.waiting, ...rest.flatMap((r) => r.waiting)];
-  waits.push(troubles(ctx, facts), unkept(ctx, facts));
-  const health = healthOf(ctx, facts, step);
+  waits.push(troubles(facts), unkept(ctx, facts));
+  const health = healthOf(facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
-    unavailable:
-      isUnavailable(health, facts !== undefined && isLed(ctx, facts)) || (facts !== undefined && isLeaderStill(facts)),
+    unavailable: facts !== undefined && isUnavailable(health, facts),
     margin: facts?.margin ?? 0,
     doing: doing.join("; "),
     waiting: waits.filter((t) => t !== "").join("; "),
@@ -124,12 +123,11 @@ function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolea
 
 /** The only action is to restart stopped replicas whose data is on their host. */
 function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
-  const hasLeader =
-    (ctx.view.image.leaderOf(shard.shardId, ctx.fresh) ?? unheardLeader(ctx, shard.shardId)) !== undefined;
+  const isLed = hasLeader(ctx, shard);
   const status: ShardStatus = {
     shardId: shard.shardId,
-    health: hasLeader ? "degraded" : "noLeader",
-    unavailable: !hasLeader,
+    health: isLed ? "degraded" : "noLeader",
+    unavailable: !isLed,
     margin: 0,
     doing: doing.join("; "),
     waiting: [...ctx.restraints, ...waiting].join("; "),
@@ -152,15 +150,11 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
   return { shard, status, ...NOTHING, zombies: clearing.actions };
 }
 
-/** The confirmed membership advances only if a fresh leader reports it, and never goes back (M6). */
+/** The confirmed membership advances only if a current report of a leader has it, and never goes back (M6). */
 function toConfirm(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): ConfirmEntry | undefined {
   if (!ctx.view.detector.mayRestart) return undefined;
-  const membership = facts === undefined ? firstMembership(ctx, shard) : facts.toConfirm;
+  const membership = facts === undefined ? ctx.current.leaderOf(shard.shardId)?.membership : facts.toConfirm;
   return membership === undefined ? undefined : { shardId: shard.shardId, membership };
-}
-
-function firstMembership(ctx: PlanContext, shard: ShardRecord): ConfirmEntry["membership"] | undefined {
-  return ctx.view.image.leaderOf(shard.shardId, ctx.fresh)?.membership;
 }
 
 function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): Step {
@@ -183,7 +177,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
   if (isLeaderStill(facts)) return { ...IDLE, waiting: "nothing is changed while the leader applies no entries" };
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
-  if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(ctx, facts) };
+  if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(facts.verdict) };
   const decision = decide(ctx, facts);
   if (still !== "") {
     const clearing = leftOver(facts);
@@ -205,29 +199,22 @@ function goesOnWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefin
   return facts?.membership.voters.has(target.replicaId) === false;
 }
 
-function isLed(ctx: PlanContext, { leader, shard }: ShardFacts): boolean {
-  return (leader ?? unheardLeader(ctx, shard.shardId)) !== undefined;
-}
-
-function noLeaderText(ctx: PlanContext, facts: ShardFacts): string {
-  if (isQuorumKnownLost(ctx, facts))
-    return "fewer live or restartable voters than a quorum; only an operator may recover it";
-  const hostId = unheardLeader(ctx, facts.shard.shardId);
-  return hostId === undefined
-    ? "no leader at the confirmed membership"
-    : `waiting for a report from its leader on ${hostId}`;
+function noLeaderText({ quorum, awaitedHostId }: ShardVerdict): string {
+  if (quorum === "lost") return "fewer live or restartable voters than a quorum; only an operator may recover it";
+  if (awaitedHostId === undefined) return "no leader at the confirmed membership";
+  return `waiting for a report from its leader on ${awaitedHostId}`;
 }
 
 /** An inconsistent shard is available if it has a leader. */
-function isUnavailable(health: ShardHealth, hasLeader: boolean): boolean {
-  return health === "noLeader" || health === "quorumLost" || (health === "inconsistent" && !hasLeader);
+function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
+  return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStill(facts);
 }
 
-function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): ShardHealth {
+function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   if (facts === undefined) return "creating";
   if (facts.inconsistent !== "") return "inconsistent";
-  if (isQuorumKnownLost(ctx, facts)) return "quorumLost";
-  if (facts.leader === undefined) return isLed(ctx, facts) ? "degraded" : "noLeader";
+  if (facts.verdict.quorum === "lost") return "quorumLost";
+  if (facts.leader === undefined) return facts.verdict.leader === "presumed" ? "degraded" : "noLeader";
   if (facts.members.some((m) => m.trouble !== undefined)) return "degraded";
   const { spec } = facts.shard;
   const witnessed = facts.witnesses.length >= spec.witnesses;
@@ -272,7 +259,7 @@ function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
 const UNHEARD = "is running, but no leader can reach it";
 
 /** Members that have a problem and are not being replaced. Only the status shows them. */
-function troubles(ctx: PlanContext, facts: ShardFacts | undefined): string {
+function troubles(facts: ShardFacts | undefined): string {
   if (facts === undefined) return "";
   const texts: string[] = [];
   for (const m of facts.members) {
@@ -280,7 +267,7 @@ function troubles(ctx: PlanContext, facts: ShardFacts | undefined): string {
     // Until a change of the members is recorded, no leader confirms any of them.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Neither does a leader whose reports are missing.
-    if (m.condition === "unconfirmed" && m.waiting === "" && facts.leader === undefined && isLed(ctx, facts)) continue;
+    if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;
     const text =
       m.condition === "running" ? `lags at index ${m.match}` : m.condition === "unconfirmed" ? UNHEARD : m.condition;
     const why = m.waiting === "" ? "" : ` (${m.waiting})`;

@@ -14,32 +14,7 @@ import { compareMembership, type Operation, type ShardRecord } from "../db/index
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
-
-export type MemberCondition =
-  /** The member runs, and its leader hears from it. */
-  | "running"
-  /** Its host reports it as running, but no leader confirms it. */
-  | "unconfirmed"
-  /** Its host is alive and has its data, but the replica does not run. */
-  | "stopped"
-  /** Its host is alive and has no data of it. */
-  | "absent"
-  /** The data set of its host was replaced. */
-  | "wiped"
-  /** The directory of its host is an old copy, or is used twice. */
-  | "refused"
-  /** Its host reports a fault that keeps it from running. */
-  | "faulty"
-  /** Its host is silent, but not long enough for the member to be lost. */
-  | "silent"
-  /** Its host is Down, and the shard's leader does not hear from the member either. */
-  | "down"
-  /** An operator removed its host. */
-  | "removed"
-  /** Its host is silent and in maintenance. */
-  | "maintenance"
-  /** Its state differs from the majority's (see quarantine.ts). */
-  | "diverged";
+import { type MemberCondition, type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
   readonly replicaId: ReplicaId;
@@ -84,12 +59,13 @@ export interface ShardFacts {
   readonly quorum: number;
   /** Number of live voters and witnesses minus the quorum. */
   readonly margin: number;
+  readonly verdict: ShardVerdict;
 }
 
 /** `membership` is the confirmed one, or a newer one that a member has applied. */
 export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Membership): ShardFacts {
-  const claim = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
-  const order = claim === undefined ? 0 : compareMembership(membershipVersionOf(claim), membership);
+  const claim = ctx.current.leaderOf(shard.shardId);
+  const order = claim === undefined ? 0 : compareMembership(claim.info, membership);
   const leader = claim !== undefined && order === 0 ? claim : undefined;
   const toConfirm = claim !== undefined && order > 0 ? claim.membership : undefined;
   const members: MemberFacts[] = [];
@@ -119,14 +95,11 @@ export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Mem
     readers: readersOf(ctx, shard, membership),
     quorum,
     margin: members.filter((m) => m.live && m.role !== "nonVoting").length - quorum,
+    verdict: verdictOf(ctx, { shard, leader, members, quorum }),
   };
 }
 
-function membershipVersionOf(claim: LeaderClaim): { readonly lineage: number; readonly configChangeIndex: number } {
-  return { lineage: claim.info.lineage, configChangeIndex: claim.info.configChangeIndex };
-}
-
-/** A contradiction in the reports; empty = none. The planner shows it and does not touch the shard (D19). */
+/** A contradiction in the reports; empty = none. Any step could be the wrong one, so the planner only shows it. */
 function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: readonly MemberFacts[]): string {
   if (leader?.membership !== undefined && !sameMembers(leader.membership, m)) {
     return `the leader on ${leader.hostId} reports other members than confirmed at the same index`;
@@ -274,15 +247,6 @@ function isLost(ctx: PlanContext, shard: ShardRecord, member: Member, condition:
     default:
       return false;
   }
-}
-
-/** True if the member runs or can be restarted: it can vote again without an operator. */
-export function mayVote(m: MemberFacts): boolean {
-  return m.condition === "running" || m.condition === "unconfirmed" || m.condition === "stopped";
-}
-
-export function isQuorumLost(facts: ShardFacts): boolean {
-  return [...facts.voters, ...facts.witnesses].filter(mayVote).length < facts.quorum;
 }
 
 export interface Held {

@@ -97,7 +97,7 @@ export interface PlanView {
   readonly observeOnly: string;
   /** Wall-clock time at which the current window for balancing ends. Infinity: balancing is always allowed. */
   readonly balanceUntilMs: number;
-  /** Negative results by request id. They only explain a status; no result ever proves that a step is done (D16). */
+  /** Negative results by request id. They only explain a status; no result ever proves that a step is done. */
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** Replicas to which operators ordered the leadership of their shards. Default: none. */
   readonly leaderOrders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
@@ -133,7 +133,7 @@ export type ShardHealth =
   | "degraded"
   /** No leader is known at the moment. The shard may recover by itself. */
   | "noLeader"
-  /** Fewer voters are live or restartable than a quorum needs. Never repaired automatically (D11). */
+  /** Fewer voters are live or restartable than a quorum needs. Only an operator may accept the loss of writes. */
   | "quorumLost"
   /** A new replica is needed, but no host can take it. */
   | "unplaceable"
@@ -181,7 +181,7 @@ export interface Plan {
    */
   readonly open: readonly ShardId[] | undefined;
   /**
-   * Input of FailureDetector.onCoverage: the number of existing shards, and of those with a leader in a fresh report.
+   * Input of FailureDetector.onCoverage: the number of existing shards, and of those with a leader in a current report.
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

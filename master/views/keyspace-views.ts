@@ -2,6 +2,7 @@
  * Adds up what the hosts report about the objects of each keyspace, for `status` and the dashboard. Each host reports
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
+
 import { spanText } from "../../shared/codec/duration.js";
 import {
   AHEAD_RATE,
@@ -16,6 +17,7 @@ import {
   SHARD_BUDGETS,
 } from "../../shared/types/object-reports.js";
 import type { KeyspaceRecord } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { Sliced } from "./time-slices.js";
 
@@ -45,8 +47,7 @@ export interface KeyspaceFigures extends KeyspaceSummary {
 export function* keyspaceFigures(view: PlanView): Sliced<KeyspaceFigures[]> {
   if (view.db.keyspaces.size === 0) return [];
   const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
-  for (const { hostId, keyspaces = [] } of view.image.reports()) {
-    if (view.detector.hosts.get(hostId)?.fresh !== true) continue;
+  for (const { keyspaces = [] } of new CurrentReports(view).all()) {
     for (const report of keyspaces) reports.get(report.keyspace)?.push(report);
   }
   const all: KeyspaceFigures[] = [];

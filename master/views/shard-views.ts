@@ -1,10 +1,12 @@
 /** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
+
 import { OpError } from "../../shared/errors.js";
 import { NONE } from "../../shared/lazy-list.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import { explainShard, type Plan, type PlanView, type ShardHealth, type ShardStatus } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import type { Sliced } from "./time-slices.js";
@@ -142,7 +144,7 @@ interface StateText {
  * created.
  */
 export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
-  const { state, reason } = stateOfMembers(view, shard, status);
+  const { state, reason } = stateOfMembers(shard, status);
   const children = splitInto(view, shard.shardId);
   if (children.length === 0) return { state, reason };
   const isLost = status?.health === "quorumLost";
@@ -157,13 +159,8 @@ function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
   return retirementOf(db, shardId)?.children.map((child) => child.shardId) ?? [];
 }
 
-function stateOfMembers(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
+function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): StateText {
   if (shard.tombstone) return { state: "tombstoned", reason: reasonOf(status) };
-  // A shard has no confirmed leader while a newer membership is being confirmed, but its leader serves requests.
-  const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
-  if (status?.health === "noLeader" && view.image.leaderOf(shard.shardId, fresh) !== undefined) {
-    return { state: "degraded", reason: reasonOf({ ...status, health: "degraded" }) };
-  }
   if (status !== undefined) {
     return { state: status.unavailable ? "unavailable" : STATES[status.health], reason: reasonOf(status) };
   }
@@ -194,12 +191,12 @@ const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
 
 export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: StateText) {
   const { shardId, spec, confirmed, operationId } = shard;
-  const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
-  const claim = view.image.leaderOf(shardId, fresh);
+  const current = new CurrentReports(view);
+  const claim = current.leaderOf(shardId);
   const load = loadOf(view, shardId);
   const replicas = placesOf(shard).map(({ replicaId, hostId, role }) => {
     const info = view.image.replicaOn(hostId, shardId, replicaId);
-    const running = info !== undefined && info.fault === "" && fresh(hostId);
+    const running = info !== undefined && info.fault === "" && current.has(hostId);
     const isLeader = claim?.hostId === hostId && claim.info.replicaId === replicaId;
     const trouble = info?.trouble === undefined ? "" : troubleText(info.trouble);
     const fault = running ? trouble : faultOf(view, hostId, info?.fault);
@@ -234,12 +231,10 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
 
 /** The load that the leader reports, with the reads of all replicas on hosts that still report. */
 export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined {
-  const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
-  const led = view.image.leaderOf(shardId, fresh)?.info.load;
+  const current = new CurrentReports(view);
+  const led = current.leaderOf(shardId)?.info.load;
   let readsPerSecond = 0;
-  for (const { hostId, info } of view.image.replicasOf(shardId)) {
-    if (fresh(hostId)) readsPerSecond += info?.load?.readsPerSecond ?? 0;
-  }
+  for (const { info } of current.replicasOf(shardId)) readsPerSecond += info?.load?.readsPerSecond ?? 0;
   if (readsPerSecond === 0) return led;
   return { writesPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0, ...led, readsPerSecond };
 }

@@ -7,6 +7,7 @@ import type { Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { operateWith, operationCall } from "../../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../../shared/types/ids.js";
+import { CurrentReports } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { CutPort, Pin } from "./keyspace-cut.js";
 
@@ -130,11 +131,10 @@ export class BackupHosts {
   }
 
   #running(shardId: ShardId) {
-    const { db, image, detector } = this.#view();
-    return image.replicasOf(shardId).flatMap(({ hostId, info }) => {
-      const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
-      const fresh = detector.hosts.get(hostId)?.fresh === true;
-      if (info === undefined || info.fault !== "" || info.role === "witness" || !fresh || apiAddress === "") return [];
+    const view = this.#view();
+    return new CurrentReports(view).replicasOf(shardId).flatMap(({ hostId, info }) => {
+      const apiAddress = view.db.hosts.get(hostId)?.apiAddress ?? "";
+      if (info === undefined || info.fault !== "" || info.role === "witness" || apiAddress === "") return [];
       return [{ hostId, apiAddress, replicaId: info.replicaId, applied: info.applied, leads: info.isLeader }];
     });
   }

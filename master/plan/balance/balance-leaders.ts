@@ -60,7 +60,7 @@ export function* balanceLeaders(
     if (n % SHARDS_PER_SLICE === 0) yield;
     if (onlyRules && shard.spec.placement.length === 0) continue;
     const isCounted = !shard.tombstone && retirementOf(ctx.view.db, shard.shardId) === undefined;
-    const claim = isCounted ? ctx.view.image.leaderOf(shard.shardId, ctx.fresh) : undefined;
+    const claim = isCounted ? ctx.current.leaderOf(shard.shardId) : undefined;
     const count = claim === undefined ? undefined : counts.get(claim.hostId);
     if (claim === undefined || count === undefined) continue;
     counts.set(claim.hostId, count + 1);

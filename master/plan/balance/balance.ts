@@ -81,7 +81,7 @@ function inUse(ctx: PlanContext): HostRecord[] {
 /** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
 const CALM: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
 
-/** Nothing is balanced while a host is missing (D17). Hosts without members do not matter. */
+/** Nothing is balanced while a host is missing, as its return would undo the moves. Hosts without members do not matter. */
 function whyNotCalm(ctx: PlanContext, busy: boolean): string | undefined {
   if (busy) return "balancing waits: repairs come first";
   if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return "balancing waits for its window";

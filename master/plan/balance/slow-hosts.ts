@@ -9,7 +9,7 @@
  */
 import type { HostLoad } from "../../../shared/types/control.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { HostView } from "../../detect/index.js";
+import type { CurrentReports, HostView } from "../../detect/index.js";
 import type { PlanView } from "../types.js";
 
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
@@ -38,8 +38,8 @@ export interface SlowHosts {
 /** The part of a planning pass that decides which hosts are slow. */
 interface Pass {
   readonly view: PlanView;
+  readonly current: CurrentReports;
   host(hostId: HostId): HostView | undefined;
-  fresh(hostId: HostId): boolean;
   remembers(key: string): boolean;
   since(key: string): number;
   held(key: string, forMs: number): boolean;
@@ -47,9 +47,7 @@ interface Pass {
 
 export function slowHosts(ctx: Pass): SlowHosts {
   const loads = new Map<HostId, HostLoad>();
-  for (const { hostId, load } of ctx.view.image.reports()) {
-    if (ctx.fresh(hostId) && ctx.host(hostId)?.state === "Up") loads.set(hostId, load);
-  }
+  for (const { hostId, load } of ctx.current.all()) if (ctx.host(hostId)?.state === "Up") loads.set(hostId, load);
   const middles = PACES.map((pace) => ({
     ...pace,
     middleMs: middleOf(

@@ -142,7 +142,7 @@ function isExpectedBack(
 ): boolean {
   if (!ABSENT.has(state) || acknowledgedAtMs > 0) return false;
   return !ctx.hosts.some(
-    (other) => other.raftAddress === raftAddress && other.hostId !== hostId && ctx.fresh(other.hostId),
+    (other) => other.raftAddress === raftAddress && other.hostId !== hostId && ctx.current.has(other.hostId),
   );
 }
 
@@ -159,7 +159,7 @@ function isBusy(ctx: PlanContext, hostId: HostId, { shardId, role }: PlacementRe
 /** True if the host is alive and its data of the shard belongs to no member. housekeeping.ts will remove that data. */
 function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: PlacementRequest): boolean {
   const shard = ctx.view.db.shards.get(shardId);
-  if (shard === undefined || staying.includes(hostId) || !ctx.fresh(hostId)) return false;
+  if (shard === undefined || staying.includes(hostId) || !ctx.current.has(hostId)) return false;
   return !placesOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
 }
 
@@ -205,7 +205,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   for (const host of candidates) {
     const spread = spreadCost(ctx, request, host.hostId);
     const rank = [
-      Number(!ctx.fresh(host.hostId)),
+      Number(!ctx.current.has(host.hostId)),
       host.hostId === request.avoid || ctx.isSick(host.hostId) ? 1 : 0,
       matesOf(ctx, host, request.staying),
       // Avoids a host that has just joined, until it is known that its peers reach it.

@@ -1,7 +1,7 @@
 /**
  * Builds requests to hosts and commands for operations. The fence contains the incarnation and the data set of the
  * host's last report. So a request never takes effect after a restart of the host, on another disk, or after a newer
- * master's request (D15, M5).
+ * master's request (M5).
  */
 
 import { backoffMs } from "../../../shared/codec/backoff.js";

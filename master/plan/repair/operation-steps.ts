@@ -1,7 +1,7 @@
 /**
  * Continues an open membership operation. Only observed state (confirmed membership, reports) completes a step, never
- * the result of a request (D16). So a new leader needs only shard 0 and fresh reports to continue where the old one
- * stopped, under the same operation id (V7).
+ * the result of a request, which may be lost or late. So a new leader needs only shard 0 and current reports to continue
+ * where the old one stopped, under the same operation id (V7).
  */
 
 import { copyLeftMs, copyText } from "../../../shared/codec/size-text.js";
@@ -147,7 +147,7 @@ function whyEnd(running: RunningOperation): End | undefined {
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
-  // D13: if the old replica returns before the promotion, keeping it is better than finishing the copy.
+  // If the old replica returns before the promotion, keeping it is better than finishing the copy.
   if (back !== undefined && back.condition === "running" && !back.leaving) {
     return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} is back` };
   }
@@ -217,8 +217,8 @@ function fellBehind({ ctx, operation }: RunningOperation, member: MemberFacts | 
 }
 
 /**
- * After the promotion the new replica stays and the old one is removed (D13), unless the new one died and the old one
- * is live.
+ * After the promotion the new replica stays and the old one is removed, even if it has returned: the copy is paid
+ * for. The exception is a new replica that died while the old one is live.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
@@ -230,10 +230,10 @@ function whyEndAfterPromotion(
   if (old === undefined) return undefined;
   const trouble = inTrouble(facts, newcomer, victim);
   if (trouble !== undefined || !old.live) return trouble;
-  const fresh = memberOf(facts, newcomer);
-  if (fresh === undefined || fresh.live) return undefined;
+  const added = memberOf(facts, newcomer);
+  if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  if ((operation.kind === "move" || old.leaving) && !fresh.lost) return fellBehind(running, fresh);
+  if ((operation.kind === "move" || old.leaving) && !added.lost) return fellBehind(running, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
@@ -267,7 +267,7 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
     case "addWitness":
     case "addNonVoting": {
       const { kind } = step;
-      if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+      if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
       const refusal = guardStep(facts, { kind });
       if (refusal !== undefined) return waiting(doing, refusal);
       return ask(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
@@ -323,7 +323,7 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation):
 
 function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { ctx, facts, doing } = running;
-  if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+  if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
   const stored = ctx.view.image.dataOn(target.hostId, facts.shard.shardId);
   if (stored === undefined) return waiting(doing, `host ${target.hostId} has not listed its data yet`);
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
@@ -351,7 +351,7 @@ function catchUp(running: RunningOperation, target: ReplicaPlace): Outcome {
   const key = `catchUp.${operation.operationId}.${match}.${copiedBytes}`;
   // A restore reports no progress. If it fails, its replica reports a fault.
   if (member?.restoring === true) return waiting(doing, "the copy is being restored");
-  if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+  if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
   if (member !== undefined && ctx.held(key, ctx.view.config.catchUpStallMs)) {
     return acting(finish(ctx, operation, "failed", `no progress beyond index ${match}`), doing);
   }

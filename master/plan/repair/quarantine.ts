@@ -22,7 +22,7 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
   const doing: string[] = [];
   const waiting: string[] = [];
   for (const { replicaId, hostId, condition, role } of facts.members) {
-    const runs = ctx.fresh(hostId) && ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
+    const runs = ctx.current.has(hostId) && ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
     if (condition !== "diverged" || !runs) continue;
     const name = `replica ${replicaId} on ${hostId}, whose state differs`;
     if (role !== "nonVoting" && facts.margin < 0) {

@@ -1,5 +1,5 @@
 /**
- * The last check before every membership change (M1, D11). It refuses a step if the live, caught-up voters and
+ * The last check before every membership change (M1). It refuses a step if the live, caught-up voters and
  * witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the last live
  * voter that applies entries, because witnesses hold no data. It uses only the facts and the change, so it does not depend on any other
  * decision.

@@ -74,7 +74,7 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
   const placement = placeReplica(ctx, request);
   if (!("place" in placement)) throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${placement.reason}`);
   const dataSetId =
-    hostId && !taken.has(hostId) && ctx.fresh(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
+    hostId && !taken.has(hostId) && ctx.current.has(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
   if (hostId && dataSetId === undefined) {
     throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: host ${hostId} is silent, or has a former member`);
   }
@@ -119,7 +119,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
     return acting(finish(ctx, operation, "failed", `${PHRASES.copyGivenUp}${lost}; restore again`), doing);
-  if (!ctx.fresh(hostId)) return waiting(doing, `host ${hostId} is silent`);
+  if (!ctx.current.has(hostId)) return waiting(doing, `host ${hostId} is silent`);
   if (info !== undefined) return waiting(doing, "until it leads");
   const loss = lossOf(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {

@@ -16,7 +16,7 @@ import { acting, type Outcome, waiting } from "./operation-outcome.js";
 type Readiness = "running" | "askable" | "waiting" | "unable";
 
 export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): Outcome {
-  const leader = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
+  const leader = ctx.current.leaderOf(shard.shardId);
   const doing = `operation ${operation.operationId} create: starting ${shard.bootstrap.length} initial members`;
   const all = shard.bootstrap.map((place) => ({ place, ...readiness(ctx, shard, place, leader) }));
   const missing = all.filter((m) => m.ready !== "running");
@@ -74,7 +74,7 @@ function readiness(
   if (record.dataSetId !== place.dataSetId) return { ready: "unable", why: "the host lost its data set" };
   if (host?.liveness === "down") return { ready: "unable", why: "the host is Down" };
   if (host?.state === "Refused") return { ready: "unable", why: "the host cannot use its directory" };
-  if (!ctx.fresh(place.hostId)) return { ready: "waiting", why: `the host is ${host?.state ?? "Unknown"}` };
+  if (!ctx.current.has(place.hostId)) return { ready: "waiting", why: `the host is ${host?.state ?? "Unknown"}` };
   const info = ctx.view.image.replicaOn(place.hostId, shard.shardId, place.replicaId);
   if (info !== undefined) {
     return info.fault === "" ? { ready: "running", why: "" } : { ready: "unable", why: info.fault };

@@ -27,7 +27,7 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
-  const info = ctx.fresh(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
+  const info = ctx.current.has(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
   if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, "until it leads");
   const loss = lossOf(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {

@@ -15,10 +15,11 @@ import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { compareMembership, type ShardRecord } from "../../db/index.js";
+import { CurrentReports } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
-import { answeredReplica, isFollowed } from "../unheard.js";
+import { answeredReplica, isFollowed } from "../verdict.js";
 
 /** A member whose data is available. */
 export interface Survivor {
@@ -69,11 +70,10 @@ const NOBODY: ReadonlySet<HostId> = new Set();
 
 /** The hosts to ask before a shard is declared lost: the hosts of its members that do not report. */
 export function silentMemberHosts({ db, detector, image }: PlanView, shardId: ShardId): HostId[] {
-  const fresh = (hostId: HostId): boolean => detector.hosts.get(hostId)?.fresh === true;
-  if (image.leaderOf(shardId, fresh) !== undefined) return [];
+  if (new CurrentReports({ detector, image }).leaderOf(shardId) !== undefined) return [];
   const memberships = [db.shards.get(shardId)?.confirmed, ...image.replicasOf(shardId).map((r) => r.info?.membership)];
   const hostIds = memberships.flatMap((m) => (m === undefined ? [] : [...membersOf(m)].map(([, hostId]) => hostId)));
-  return [...new Set(hostIds)].filter((hostId) => !fresh(hostId));
+  return [...new Set(hostIds)].filter((hostId) => detector.hosts.get(hostId)?.fresh !== true);
 }
 
 /** The loss of one shard, as shown to an operator. */
@@ -144,8 +144,8 @@ export function holdsMore({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boo
 /** A membership that a member has applied was committed, even if its leader failed before the masters learned of it. */
 function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | undefined {
   let newest = shard.confirmed;
-  for (const { hostId, info } of ctx.view.image.replicasOf(shard.shardId)) {
-    if (info?.membership === undefined || info.fault !== "" || !ctx.fresh(hostId)) continue;
+  for (const { info } of ctx.current.replicasOf(shard.shardId)) {
+    if (info?.membership === undefined || info.fault !== "") continue;
     if (newest !== undefined && compareMembership(info.membership, newest) > 0) newest = info.membership;
   }
   return newest;
@@ -217,8 +217,8 @@ function asked(ctx: PlanContext, shard: ShardRecord, standing: LeadershipProof):
 
 /** Hosts before version 0.4 pass no question on, but they report whom they reach. */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
-  for (const { hostId: peer, contacts } of ctx.view.image.reports()) {
-    const isReached = ctx.fresh(peer) && contacts?.some((contact) => contact.hostId === hostId && contact.connected);
+  for (const { hostId: peer, contacts } of ctx.current.all()) {
+    const isReached = contacts?.some((contact) => contact.hostId === hostId && contact.connected);
     if (isReached === true) return `; IT MAY STILL RUN: host ${peer} has a connection to it`;
   }
   return "";

@@ -83,7 +83,7 @@ export function countOversized(view: PlanView): number {
 
 function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {
   return slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
-    const load = ctx.view.image.leaderOf(shardId, ctx.fresh)?.info.load;
+    const load = ctx.current.leaderOf(shardId)?.info.load;
     return { shardId, slots: lastSlot - firstSlot + 1, load, weight: weightOf(load, storageOf(keyspace.spec.app)) };
   });
 }

@@ -110,7 +110,7 @@ test("waiting work and stored answers need room with either storage, and answers
     const lack = (workBytes: number, copiedBytes: number): string => {
       g.shardLoad = { workBytes, copiedBytes, heapBytes: storage === "memory" ? workBytes : 0 };
       const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
-      return whyNoRoom(ctx, "h1", ctx.view.image.leaderOf(1, ctx.fresh)?.info.load, storage) ?? "";
+      return whyNoRoom(ctx, "h1", ctx.current.leaderOf(1)?.info.load, storage) ?? "";
     };
     assert.equal(lack(40 * MB, MB), "");
     assert.match(lack(40 * MB, 40 * MB), /another copy of 40 MB of stored answers/);

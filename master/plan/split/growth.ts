@@ -85,7 +85,7 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
   }
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
-      const load = view.image.leaderOf(shardId, ctx.fresh)?.info.load;
+      const load = ctx.current.leaderOf(shardId)?.info.load;
       return { shardId, pauseMs: expectedPauseMs(load, storageOf(spec.app)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);

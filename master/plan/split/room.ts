@@ -60,10 +60,10 @@ export function whyNoRoom(
 }
 
 /** Sums over the host's shards of objects, as their leaders report them. `memoryBytes` is the size of those in memory. */
-function heldBy({ view: { image }, fresh }: PlanContext, hostId: HostId) {
+function heldBy({ view: { image }, current }: PlanContext, hostId: HostId) {
   const held = { memoryBytes: 0, copiedBytes: 0 };
   for (const shardId of image.shardsOn(hostId)) {
-    const info = image.leaderOf(shardId, fresh)?.info;
+    const info = current.leaderOf(shardId)?.info;
     // The load of a shard that has just retired is still that from before.
     if (info?.split === undefined || info.split.phase === "retired") continue;
     if (storageOf(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;

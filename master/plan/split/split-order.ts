@@ -53,14 +53,14 @@ export function keyspaceObstacle(ctx: PlanContext, { name, isCopy, ranges }: Key
     return { code: "DL_ERR_VERSION", text: `a split needs feature level ${level}: ${what}` };
   }
   if (isCopy === true) return rejected(`keyspace ${name} is a copy from a backup: promote it first`);
-  const leaders = ranges.flatMap(({ shardId }) => ctx.view.image.leaderOf(shardId, ctx.fresh) ?? []);
+  const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
   const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
   return other && rejected(`app ${other.info.app} has no objects, and only shards of objects can be split`);
 }
 
 export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obstacle {
   const { keyspace, shardId, reason } = wish;
-  const { db, image, wallClockMs: atMs } = ctx.view;
+  const { db, wallClockMs: atMs } = ctx.view;
   const shard = db.shards.get(shardId);
   const [, slots] = slotsOf(keyspace).find(([id]) => id === shardId) ?? [];
   if (shard?.confirmed === undefined || slots === undefined) return rejected(`shard ${shardId} is still being created`);
@@ -72,7 +72,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     return { code: "DL_ERR_OPERATION_OPEN", text: `operation ${shard.operationId} is changing shard ${shardId}` };
   }
   const { status, facts } = passShard(ctx, shard);
-  const leader = image.leaderOf(shardId, ctx.fresh)?.info;
+  const leader = facts?.leader?.info;
   if (status.health !== "healthy" || leader?.split?.phase !== "open") {
     const why = [status.doing, status.waiting].filter((text) => text !== "").join("; ");
     return rejected(`shard ${shardId} is not healthy: ${why || status.health}`);
@@ -124,7 +124,7 @@ function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
 }
 
 function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): Obstacle | undefined {
-  const { db, detector, image, isBackingUp } = ctx.view;
+  const { db, detector, isBackingUp } = ctx.view;
   if (ranges.length >= KEYSPACE_SHARDS_MAX) return rejected(`a keyspace has at most ${KEYSPACE_SHARDS_MAX} shards`);
   if (!ctx.mayPlan) {
     const code = detector.mode === "warming" ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
@@ -137,7 +137,7 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): Obstacle
   }
   if (isBackingUp === true || db.backups.running !== undefined) return rejected("a backup is in progress");
   // The parent stays frozen until its messages to the other shards are delivered.
-  const down = ranges.find(({ shardId }) => image.leaderOf(shardId, ctx.fresh) === undefined);
+  const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   return down && rejected(`the shard of keyspace ${name} that begins at slot ${down.firstSlot} has no leader`);
 }
 

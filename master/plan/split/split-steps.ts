@@ -57,8 +57,8 @@ export function continueSplit(
   shard: ShardRecord,
   facts: ShardFacts | undefined,
 ): Outcome | undefined {
-  const { db, image } = ctx.view;
-  const leader = image.leaderOf(shard.shardId, ctx.fresh);
+  const { db } = ctx.view;
+  const leader = ctx.current.leaderOf(shard.shardId);
   if (!isInSplit(ctx, shard.shardId, leader)) return undefined;
   const split = db.splits.get(shard.shardId);
   if (split === undefined || !isSplitOpen(split)) return repeatOrder(ctx, shard, leader);
@@ -133,7 +133,7 @@ function createChildren(running: Running): Outcome {
   const hostIds = new Set(missing.map(({ place }) => place.hostId));
   const requests = [...hostIds].flatMap((hostId) => createRequests(running, hostId));
   const needed = missing.find(({ votes }) => votes);
-  const leaderless = split.children.find(({ shardId }) => ctx.view.image.leaderOf(shardId, ctx.fresh) === undefined);
+  const leaderless = split.children.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   if (needed === undefined && leaderless === undefined) {
     const readersMs = split.pauseMaxMs * READERS_SHARE;
     if (missing.length === 0 || ctx.held(`readers.${split.splitId}`, readersMs)) return publish(running);
@@ -166,7 +166,7 @@ function missingReplicas({ view: { image } }: PlanContext, { children }: SplitRe
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
   const { settings } = shard.spec;
-  const dataSetId = ctx.fresh(hostId) ? ctx.view.image.report(hostId)?.dataSetId : undefined;
+  const dataSetId = ctx.current.of(hostId)?.dataSetId;
   const leaders = firstLeaders(running);
   const children = split.children.flatMap(({ places, ...child }, at) => {
     const place = places.find((one) => one.hostId === hostId && one.dataSetId === dataSetId);
@@ -185,8 +185,8 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
 
 /** The parent's leader keeps one child, and the least busy of the other voters gets the second. */
 function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
-  const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.fresh);
-  const own = ctx.view.image.leaderOf(shard.shardId, ctx.fresh)?.hostId ?? voters[0];
+  const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.current.has);
+  const own = ctx.current.leaderOf(shard.shardId)?.hostId ?? voters[0];
   const { leader = [] } = ctx.rules(shard.spec);
   const others = voters.filter((hostId) => {
     const record = ctx.view.db.hosts.get(hostId);
@@ -261,7 +261,7 @@ type Order<Action = Extract<HostAction, { readonly kind: "freeze" | "thaw" | "re
 
 /** Goes to the host of the leader; undefined while there is none. */
 function order(ctx: PlanContext, shard: ShardRecord, given: Order): PlannedAction | undefined {
-  const leader = ctx.view.image.leaderOf(shard.shardId, ctx.fresh);
+  const leader = ctx.current.leaderOf(shard.shardId);
   if (leader === undefined) return undefined;
   const { hostId, info } = leader;
   const text = `${given.kind} for split ${given.splitId}`;

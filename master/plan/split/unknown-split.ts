@@ -34,7 +34,8 @@ export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId
       return info.split.phase !== "born" || info.applied < (info.logEnd?.index ?? 0);
     });
   return (
-    ctx.mayPlan && hostIds.every((hostId) => ctx.fresh(hostId) && ![...image.shardsOn(hostId)].some(mayHaveThawed))
+    ctx.mayPlan &&
+    hostIds.every((hostId) => ctx.current.has(hostId) && ![...image.shardsOn(hostId)].some(mayHaveThawed))
   );
 }
 

@@ -1,0 +1,43 @@
+/**
+ * The reports that hold now. The image keeps the last report of every host, however old it is. Code that needs the
+ * present reads it through this class, so that one rule says which reports count.
+ */
+import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { HostReport, LeaderClaim, ObservationView, ReplicaObservation } from "./observe.js";
+import type { DetectorView } from "./types.js";
+
+export interface Observed {
+  readonly detector: Pick<DetectorView, "hosts">;
+  readonly image: ObservationView;
+}
+
+export class CurrentReports {
+  readonly #observed: Observed;
+
+  constructor(observed: Observed) {
+    this.#observed = observed;
+  }
+
+  /** True if the host's report is not overdue, its data set is the registered one, and its directory is not refused. */
+  readonly has = (hostId: HostId): boolean => {
+    const host = this.#observed.detector.hosts.get(hostId);
+    return host?.fresh === true && host.state !== "Wiped" && host.state !== "Refused";
+  };
+
+  of(hostId: HostId): HostReport | undefined {
+    return this.has(hostId) ? this.#observed.image.report(hostId) : undefined;
+  }
+
+  all(): HostReport[] {
+    return [...this.#observed.image.reports()].filter(({ hostId }) => this.has(hostId));
+  }
+
+  replicasOf(shardId: ShardId): ReplicaObservation[] {
+    return this.#observed.image.replicasOf(shardId).filter(({ hostId }) => this.has(hostId));
+  }
+
+  /** The replica that says that it leads, at whatever membership. */
+  leaderOf(shardId: ShardId): LeaderClaim | undefined {
+    return this.#observed.image.leaderOf(shardId, this.has);
+  }
+}

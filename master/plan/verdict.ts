@@ -1,0 +1,184 @@
+/**
+ * The one verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost
+ * (docs/internals/masters.md has the table).
+ *
+ * "Presumed" tells a gap in the reports from a failure. When a NATS server ends, hosts and masters reconnect at different
+ * moments, and for a few seconds reports are missing while every shard serves. A cut link can keep reports away for long.
+ * Then the hosts that masters ask, and the members that report, show what still runs.
+ *
+ * Invariant: a presumption only keeps a shard from being shown as failed, and a replica from being given up. No action
+ * relies on a host that is not heard.
+ */
+import type { ClusterInfo } from "../../shared/types/control.js";
+import type { RunningReplica } from "../../shared/types/host-answer.js";
+import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { Role } from "../../shared/types/membership.js";
+import type { ShardRecord } from "../db/index.js";
+import type { LeaderClaim } from "../detect/index.js";
+import type { PlanContext } from "./context.js";
+
+export type MemberCondition =
+  /** The member runs, and its leader hears from it. */
+  | "running"
+  /** Its host reports it as running, but no leader confirms it. */
+  | "unconfirmed"
+  /** Its host is alive and has its data, but the replica does not run. */
+  | "stopped"
+  /** Its host is alive and has no data of it. */
+  | "absent"
+  /** The data set of its host was replaced. */
+  | "wiped"
+  /** The directory of its host is an old copy, or is used twice. */
+  | "refused"
+  /** Its host reports a fault that keeps it from running. */
+  | "faulty"
+  /** Its host is silent, but not long enough for the member to be lost. */
+  | "silent"
+  /** Its host is Down, and the shard's leader does not hear from the member either. */
+  | "down"
+  /** An operator removed its host. */
+  | "removed"
+  /** Its host is silent and in maintenance. */
+  | "maintenance"
+  /** Its state differs from the majority's (see quarantine.ts). */
+  | "diverged";
+
+export type Certainty = "confirmed" | "presumed" | "lost";
+
+export interface ShardVerdict {
+  /** Confirmed: a current report names it, at the confirmed membership. Only such a leader is asked for a change. */
+  readonly leader: Certainty;
+  /** The host of a presumed leader whose own report is missing. */
+  readonly awaitedHostId: HostId | undefined;
+  /** Confirmed: the members that current reports show as running or restartable are a quorum. */
+  readonly quorum: Certainty;
+}
+
+interface Member {
+  readonly replicaId: ReplicaId;
+  readonly hostId: HostId;
+  readonly role: Role;
+  readonly condition: MemberCondition;
+}
+type Placed = Pick<Member, "replicaId" | "hostId">;
+
+/** The parts of `ShardFacts` from which its verdict follows. */
+interface Evidence {
+  readonly shard: ShardRecord;
+  readonly leader: LeaderClaim | undefined;
+  readonly members: readonly Member[];
+  readonly quorum: number;
+}
+
+export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
+  const { shard, leader } = evidence;
+  const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
+  const isLed = leader !== undefined || awaitedHostId !== undefined;
+  // A leader at another membership serves its clients, while the masters still have to record the change.
+  const isPresumed = isLed || ctx.current.leaderOf(shard.shardId) !== undefined;
+  return {
+    leader: leader !== undefined ? "confirmed" : isPresumed ? "presumed" : "lost",
+    awaitedHostId,
+    quorum: quorumOf(ctx, evidence, isLed),
+  };
+}
+
+/** True if the shard has a confirmed or a presumed leader. It costs less than the whole verdict. */
+export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
+  return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
+}
+
+/** The member as its silent host has described it, if the host has the member's data and runs it. */
+export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
+  const { replicaId, hostId } = member;
+  const inquiry = ctx.host(hostId)?.inquiry;
+  if (inquiry?.kind !== "answered") return undefined;
+  const dataSetId = shard.dataSets.get(replicaId) ?? ctx.view.db.hosts.get(hostId)?.dataSetId;
+  const replica = inquiry.replicas.get(shard.shardId);
+  return inquiry.dataSetId === dataSetId && replica?.replicaId === replicaId ? replica : undefined;
+}
+
+/**
+ * True if the host of this member is silent, and a voter that reports follows it as its leader. A voter gives a leader
+ * up after an election timeout, so this also shows a host that cannot be asked.
+ */
+export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Placed): boolean {
+  if (ctx.host(hostId)?.inquiry === undefined) return false;
+  return ctx.current
+    .replicasOf(shardId)
+    .some(({ info }) => info?.leaderId === replicaId && info.role === "voter" && info.fault === "");
+}
+
+/** The host of the shard's leader, if the leader is known to run although no current report of that host says so. */
+function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined {
+  for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
+    const member = { replicaId, hostId };
+    if (answeredReplica(ctx, shard, member)?.isLeader === true || isFollowed(ctx, shard, member)) return hostId;
+  }
+  return lastLeader(ctx, shard.shardId) ?? newLeader(ctx, shard);
+}
+
+/**
+ * The host of a leader that was elected after that host's last report, if the member with the highest term follows it.
+ *
+ * A report can also fall into the election of a handover: the old leader has the next term and knows no leader yet.
+ * It counts as the leader while another member's report still names it, unless it says that it waits for votes.
+ */
+function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
+  const rows = ctx.current.replicasOf(shardId).flatMap(({ info }) => (info?.fault === "" && !info.pending ? info : []));
+  const term = Math.max(...rows.map((info) => info.term));
+  const newest = rows.filter((info) => info.term === term);
+  const isHandingOver = ({ replicaId, waiting }: ClusterInfo): boolean =>
+    waiting === "" && rows.some((info) => info.term === term - 1 && info.leaderId === replicaId);
+  const leaderId = newest.find((info) => info.leaderId !== 0)?.leaderId ?? newest.find(isHandingOver)?.replicaId;
+  const leader = rows.find(({ replicaId }) => replicaId === leaderId);
+  return leader === undefined || leader.isLeader ? undefined : confirmed?.voters.get(leader.replicaId);
+}
+
+/**
+ * The host of the last reported leader, if it is unheard and no member that reports has given that leader up. While the
+ * host is being asked, only a later term speaks against it: a member that misses its leader may itself be cut off.
+ */
+function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
+  const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
+  const claim = ctx.view.image.leaderOf(shardId, mayRun);
+  if (claim === undefined || ctx.current.has(claim.hostId)) return undefined;
+  const { replicaId, term } = claim.info;
+  const isGivenUp = ctx.current.replicasOf(shardId).some(({ info }) => {
+    if (info === undefined || info.pending || info.fault !== "") return false;
+    return info.term > term || (info.term === term && info.leaderId !== replicaId && !isAsked(ctx, claim.hostId));
+  });
+  return isGivenUp ? undefined : claim.hostId;
+}
+
+/** A master that begins to lead also asks the hosts that have long been silent. They do not count. */
+function isAsked(ctx: PlanContext, hostId: HostId): boolean {
+  const host = ctx.host(hostId);
+  return host?.inquiry?.kind === "pending" && host.ageMs <= ctx.view.config.timing.downMs;
+}
+
+/** True if the member runs or can be restarted: it can vote again without an operator. */
+function mayVote(m: Member): boolean {
+  return m.condition === "running" || m.condition === "unconfirmed" || m.condition === "stopped";
+}
+
+/** A presumed quorum also counts members whose reports are merely missing, or whose hosts are being asked or answer. */
+function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): Certainty {
+  const voting = members.filter(({ role }) => role !== "nonVoting");
+  if (voting.filter(mayVote).length >= quorum) return "confirmed";
+  if (voting.some((member) => member.role === "voter" && isFollowed(ctx, shard, member))) return "presumed";
+  const counted = voting.filter((member) => {
+    if (mayVote(member)) return true;
+    // A leader that is cut off misses its members, which may have elected another one.
+    if (member.condition === "down") return answeredReplica(ctx, shard, member) !== undefined;
+    if (member.condition !== "silent" && member.condition !== "maintenance") return false;
+    if (ctx.host(member.hostId)?.inquiry?.kind === "pending") return true;
+    if (answeredReplica(ctx, shard, member) !== undefined) return true;
+    const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
+    if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
+    // An overdue report and a missing leader together are evidence. An interruption of this master's link is none.
+    const host = ctx.host(member.hostId);
+    return host?.unheard === true && (isLed || host.liveness === "unknown");
+  });
+  return counted.length < quorum ? "lost" : "presumed";
+}
