@@ -15,7 +15,7 @@ export type OperatorCommand =
       readonly reason: string;
       readonly atMs: number;
     }
-  /** Declares these hosts, which are silent in a large outage, as lost, so that they stop blocking repairs (D8). */
+  /** Declares these hosts, which are silent in a large outage, as lost, so that they stop blocking repairs. */
   | {
       readonly kind: "acknowledgeLoss";
       readonly hostIds: readonly HostId[];

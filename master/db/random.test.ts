@@ -304,7 +304,7 @@ test("commands survive encoding and decoding", () => {
   );
 });
 
-test("M8, D19: apply is total: any bytes give a typed result; cut or altered commands never throw", () => {
+test("M8: apply is total: any bytes give a typed result; cut or altered commands never throw", () => {
   const state = withShard();
   fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(command.map(encodeCommand))), (bytes) => {

@@ -1,6 +1,6 @@
 /**
  * Applies the commands that open, advance and finish operations. Each command names the step (and the attempt) for
- * which it was decided, so a late command of a former leader changes nothing (M2, D15).
+ * which it was decided, so a late command of a former leader changes nothing (M2).
  */
 
 import type { Command } from "./commands.js";

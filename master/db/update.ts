@@ -1,6 +1,6 @@
 /**
  * applyCommand is the only way to change shard 0. Every input, even invalid bytes, gives a typed result and never
- * throws (M8, D19): an entry that throws would crash all masters, now and at every replay. Nothing depends on a clock,
+ * throws (M8): an entry that throws would crash all masters, now and at every replay. Nothing depends on a clock,
  * on randomness or on insertion order, so all masters reach the same state.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";

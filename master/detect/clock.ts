@@ -1,5 +1,5 @@
 /**
- * The effective clock (D1). It is monotonic, and advances only while this process can hear: the bus is connected,
+ * The effective clock. It is monotonic, and advances only while this process can hear: the bus is connected,
  * probes return, and the event loop is not stalled. The age of a host's last report is measured on it, so time in which
  * no report could arrive never counts against a host.
  *

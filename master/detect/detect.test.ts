@@ -93,7 +93,7 @@ test("timeouts keep their order with every setting, and impossible ones are name
   assert.equal(timingProblems({ ...T, warmUpCapMs: 100 }).length, 1);
 });
 
-test("D2: Up → Suspect → Disconnected by age; Down only with a second witness", () => {
+test("Up → Suspect → Disconnected by age; Down only with a second witness", () => {
   const b = new Bench(5).lead();
   assert.equal(b.state("h1"), "Up");
   b.silent.add("h1");
@@ -126,7 +126,7 @@ test("a witness may name the raft address; a silent witness and the host itself 
   assert.equal(b.state("h1"), "Down");
 });
 
-test("D1: the clock stops while the link is cut, probes are lost or the loop stalls", () => {
+test("the clock stops while the link is cut, probes are lost or the loop stalls", () => {
   const b = new Bench(3).lead();
   const at = (): number => b.detector.view().effectiveMs;
   let before = at();
@@ -153,14 +153,14 @@ test("D1: the clock stops while the link is cut, probes are lost or the loop sta
   assert.equal(at(), before);
 });
 
-test("D1: a stall never makes a host Suspect, even if the tick comes before the queued reports", () => {
+test("a stall never makes a host Suspect, even if the tick comes before the queued reports", () => {
   const b = new Bench(3).lead();
   b.nowMs += 60_000;
   b.detector.tick(b.nowMs);
   assert.equal(b.state("h1"), "Up");
 });
 
-test("D10: after an interruption every host gets a full TTL, and nothing is planned for a while", () => {
+test("after an interruption every host gets a full TTL, and nothing is planned for a while", () => {
   const b = new Bench(5).lead();
   b.detector.onLink(false, b.nowMs);
   assert.equal(b.mode, "observer");
@@ -180,7 +180,7 @@ test("D10: after an interruption every host gets a full TTL, and nothing is plan
   assert.equal(b.state("h1"), "Down");
 });
 
-test("D4: a new leader keeps the age of a host that it heard without interruption", () => {
+test("a new leader keeps the age of a host that it heard without interruption", () => {
   const b = new Bench(5);
   b.run(10_000);
   b.silent.add("h1");
@@ -191,7 +191,7 @@ test("D4: a new leader keeps the age of a host that it heard without interruptio
   assert.equal(b.state("h1"), "Down");
 });
 
-test("D4: after a gap in its own listening a new leader grants a fresh TTL", () => {
+test("after a gap in its own listening a new leader grants a fresh TTL", () => {
   for (const gap of ["stall", "link"] as const) {
     const b = new Bench(5);
     b.run(10_000);
@@ -210,7 +210,7 @@ test("D4: after a gap in its own listening a new leader grants a fresh TTL", () 
   }
 });
 
-test("D5, D6: no plan before warm-up; 90 % of hosts and shards; the cap ends it", () => {
+test("no plan before warm-up; 90 % of hosts and shards; the cap ends it", () => {
   const quick = new Bench(3);
   quick.detector.onLeadership(true, 0);
   quick.run(T.warmUpMs - STEP);
@@ -246,7 +246,7 @@ test("D5, D6: no plan before warm-up; 90 % of hosts and shards; the cap ends it"
   assert.equal(capped.mode, "normal");
 });
 
-test("D5: the warm-up ends early when all hosts have reported to this leader, and 90 % of the shards are led", () => {
+test("the warm-up ends early when all hosts have reported to this leader, and 90 % of the shards are led", () => {
   const begin = (led: number, shards: number, knowsHosts = true): Bench => {
     const b = new Bench(20);
     b.run(STEP);
@@ -283,7 +283,7 @@ test("D5: the warm-up ends early when all hosts have reported to this leader, an
   assert.equal(modeOf(b), "warming", "this leadership has not looked at the shards yet");
 });
 
-test("D5: the warm-up waits `suspectMs` for one silent machine, and as long as it can for two, or for one of two", () => {
+test("the warm-up waits `suspectMs` for one silent machine, and as long as it can for two, or for one of two", () => {
   const warmUpMs = (machines: number, hostsEach: number, silentHosts: number, knowsHosts = true): number => {
     const b = new Bench(machines * hostsEach, (hostId) => `m${Math.ceil(Number(hostId.slice(1)) / hostsEach)}`);
     for (const hostId of b.hosts.slice(0, silentHosts)) b.silent.add(hostId);
@@ -301,7 +301,7 @@ test("D5: the warm-up waits `suspectMs` for one silent machine, and as long as i
   assert.equal(warmUpMs(2, 3, 1), T.suspectMs, "one host of a machine");
 });
 
-test("D7: more than 2 hosts and 20 % silent slow down repairs", () => {
+test("more than 2 hosts and 20 % silent slow down repairs", () => {
   const b = new Bench(9).lead();
   b.silent.add("h1").add("h2");
   b.run(T.downMs);
@@ -313,7 +313,7 @@ test("D7: more than 2 hosts and 20 % silent slow down repairs", () => {
   assert.equal(braked.detector.view().repairFraction, 0.1);
 });
 
-test("D8, M7: half of the hosts, or over a third of ten, silent: observe only; 1 of 3 and 2 of 5 are repaired", () => {
+test("M7: half of the hosts, or over a third of ten, silent: observe only; 1 of 3 and 2 of 5 are repaired", () => {
   const modeWith = (hosts: number, silent: number): string => {
     const b = new Bench(hosts).lead();
     for (let i = 1; i <= silent; i++) b.silent.add(`h${i}`);
@@ -356,7 +356,7 @@ test("several hosts on each machine change no decision about outages: lost machi
   for (const lost of [1, 3, 4, 5]) assert.equal(modeWith(12, 3, lost), modeWith(12, 1, lost), `${lost} of 12`);
 });
 
-test("D9: a machine with several hosts is not a zone of its own", () => {
+test("a machine with several hosts is not a zone of its own", () => {
   const b = new Bench(12, (hostId) => `m${Number(hostId.slice(1)) % 3}`);
   b.zoneOf = (hostId) => `z${b.machineOf(hostId)}`;
   b.register();
@@ -366,7 +366,7 @@ test("D9: a machine with several hosts is not a zone of its own", () => {
   assert.deepEqual(b.detector.view().reasons, []);
 });
 
-test("D8: observing does not wait for a host at whose address another one reports, unless such hosts are half of all", () => {
+test("observing does not wait for a host at whose address another one reports, unless such hosts are half of all", () => {
   const b = new Bench(4).lead();
   const modeWithout = (...hostIds: string[]): string => {
     b.silent.clear();
@@ -382,7 +382,7 @@ test("D8: observing does not wait for a host at whose address another one report
   assert.equal(modeWithout("h1"), "normal");
 });
 
-test("D8: observing ends when 90 % are back for a while, with fresh timers, or by acknowledgement", () => {
+test("observing ends when 90 % are back for a while, with fresh timers, or by acknowledgement", () => {
   const b = new Bench(4).lead();
   b.silent.add("h1").add("h2");
   b.run(T.downMs);
@@ -419,7 +419,7 @@ test("D8: observing ends when 90 % are back for a while, with fresh timers, or b
   assert.equal(d.mode, "observer", "three of the other five are still silent");
 });
 
-test("D8: when an outage ends, hosts that report stay fresh, and a silent one gets a full timeout", () => {
+test("when an outage ends, hosts that report stay fresh, and a silent one gets a full timeout", () => {
   const b = new Bench(10).lead();
   b.misses.set("h10", "h1");
   for (const hostId of b.hosts.slice(0, 5)) b.silent.add(hostId);
@@ -435,7 +435,7 @@ test("D8: when an outage ends, hosts that report stay fresh, and a silent one ge
   assert.equal(b.state("h1"), "Down");
 });
 
-test("D8: an outage names the hosts that it waits for; they have members, and were not silent long before", () => {
+test("an outage names the hosts that it waits for; they have members, and were not silent long before", () => {
   const excuses: ((b: Bench) => void)[] = [
     (b) => b.register({ empty: true }, "h3"),
     (b) => b.run(T.disconnectedMs + T.outageWindowMs + 2 * STEP),
@@ -456,7 +456,7 @@ test("D8: an outage names the hosts that it waits for; they have members, and we
   }
 });
 
-test("D8: an outage does not wait for a host that is put into maintenance meanwhile", () => {
+test("an outage does not wait for a host that is put into maintenance meanwhile", () => {
   const b = new Bench(4).lead();
   b.silent.add("h1").add("h2");
   b.run(T.downMs);
@@ -502,7 +502,7 @@ test("Restarted, Wiped, Stopping, Maintenance, Removed", () => {
   assert.equal(b.state("h5"), "Removed");
 });
 
-test("D19: older starts, repeated reports, clones and replaced data sets are ignored", () => {
+test("older starts, repeated reports, clones and replaced data sets are ignored", () => {
   const b = new Bench(1);
   assert.equal(b.detector.onReport(info("h1", 5), 0), "accepted");
   assert.equal(b.detector.onReport(info("h1", 5), 0), "duplicate");

@@ -3,11 +3,13 @@
  * and returns a view.
  *
  * Every master runs one, because all of them receive the reports. So a new leader knows the age of each host's last
- * report. Only hosts whose reports it may have missed get a fresh timeout (D4).
+ * report. Only hosts whose reports it may have missed get a new timeout: restarting all would delay a repair by each
+ * change of the leader.
  *
  * Invariants: time in which this master cannot hear (bus down, probe lost, event loop stalled) never counts as silence
- * of a host (D1, D10). A host is Down only with evidence from a second source. Nothing is planned before the warm-up
- * (D5) or in a large outage (D8). `tick` must be called at least twice per `loopLagMs`.
+ * of a host. A host is Down only with evidence from a second source. Nothing is planned before the warm-up, when missing
+ * reports would look like failures, or in a large outage, when this master is probably the one that is cut off. `tick`
+ * must be called at least twice per `loopLagMs`.
  */
 import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
@@ -82,7 +84,7 @@ export class FailureDetector {
       if (tracked.registered?.maintenance === true && !host.maintenance) tracked.forgiveFailures();
       tracked.registered = host;
     }
-    // An operator declared these hosts as lost. Only the other silent hosts decide whether the outage continues (D8).
+    // An operator declared these hosts as lost. Only the other silent hosts decide whether the outage continues.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
@@ -90,15 +92,18 @@ export class FailureDetector {
   }
 
   /**
-   * Fraction of the shards whose leader is known from current reports: the second condition for the end of the warm-up
-   * (D5). `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end before
+   * Fraction of the shards whose leader is known from current reports: the second condition for the end of the warm-up.
+   * `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end before
    * `warmUpMs` has passed. That does not hold for masters that were restored from a backup.
    */
   onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
     this.#coverage = { led: shardsLed, shards, knowsHosts };
   }
 
-  /** `nowMs` is the time at which the report reached this process (D3). Only accepted reports may enter the image. */
+  /**
+   * `nowMs` is the time at which the report reached this process, because the host's own clock may be wrong. Only
+   * accepted reports may enter the image.
+   */
   onReport(info: NodeHostInfo, nowMs: number): ReportVerdict {
     this.#advance(nowMs);
     const host = this.#track(info.hostId);
@@ -204,7 +209,7 @@ export class FailureDetector {
       this.#outage.end();
       this.#zones.reset();
       for (const host of this.#hosts.values()) host.inquiry = undefined;
-      // D4: an age that includes an interruption is not reliable.
+      // A report may have been missed during an interruption, so an age that includes one is not reliable.
       for (const host of this.#hosts.values()) {
         if (!host.heard || host.gaps !== this.#clock.gaps) this.#restartTtl(host);
       }
@@ -267,7 +272,7 @@ export class FailureDetector {
     const gapMs = nowMs - (this.#linkLostMs ?? nowMs);
     this.#linkLostMs = undefined;
     if (gapMs > this.#timing.linkGapMs) this.#quietUntilMs = this.#clock.nowMs + this.#timing.reconnectQuietMs;
-    // D10: after a reconnect every host gets a full timeout.
+    // Reports were lost while this master could not hear, so every host gets a full timeout.
     for (const host of this.#hosts.values()) this.#restartTtl(host);
   }
 

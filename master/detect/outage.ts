@@ -1,5 +1,5 @@
 /**
- * Limits repairs in a large outage (D7, D8). If many hosts are silent at once, this master is probably isolated, or the
+ * Limits repairs in a large outage. If many hosts are silent at once, this master is probably isolated, or the
  * cause is temporary. If some are silent, only a few repairs run at a time. If half of them are (a third if there are
  * ten or more hosts), masters only observe, until 90 % are back for a while or an operator acknowledges the loss.
  */

@@ -12,21 +12,24 @@ import {
 } from "../../shared/config/timing.js";
 
 export interface DetectTiming extends ControlTiming {
-  /** Maximum time for which a new leader waits for reports (D6). */
+  /** Maximum time for which a new leader waits for reports: hosts that are gone must not stop repairs for good. */
   readonly warmUpCapMs: number;
   /**
-   * A longer gap in the event loop is excluded from the effective clock (D1). `tick` must be called at least twice as
+   * A longer gap in the event loop is excluded from the effective clock. `tick` must be called at least twice as
    * often.
    */
   readonly loopLagMs: number;
-  /** Maximum time in which a probe must return through the bus (D1). */
+  /** Maximum time in which a probe must return through the bus. After that, this master counts as deaf. */
   readonly probeTimeoutMs: number;
-  /** After a longer interruption of the bus connection this master only observes for `reconnectQuietMs` (D10). */
+  /**
+   * After a longer interruption of the bus connection this master only observes for `reconnectQuietMs`, because the
+   * hosts reconnect at different moments.
+   */
   readonly linkGapMs: number;
   readonly reconnectQuietMs: number;
-  /** Hosts that become silent within this time count as one outage (D7, D8). */
+  /** Hosts that become silent within this time probably share a cause, and count as one outage. */
   readonly outageWindowMs: number;
-  /** If a whole zone becomes silent, its replicas are not replaced for this long (D9). */
+  /** If a whole zone becomes silent, its replicas are not replaced for this long: zones usually return. */
   readonly zoneHoldMs: number;
   /** A large outage ends when 90 % of the hosts have been back for this long. */
   readonly outageExitMs: number;

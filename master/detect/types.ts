@@ -75,7 +75,7 @@ export interface HostView {
 }
 
 /**
- * standby: not the leader. warming, observer: no planning, see `reasons`. braked: only a few repairs at a time (D7).
+ * standby: not the leader. warming, observer: no planning, see `reasons`. braked: only a few repairs at a time.
  */
 export type Mode = "standby" | "warming" | "normal" | "braked" | "observer";
 

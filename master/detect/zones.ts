@@ -1,5 +1,5 @@
 /**
- * The zone rule (D9): if most hosts of one zone are silent and the others are not, the zone has failed, and such
+ * The zone rule: if most hosts of one zone are silent and the others are not, the zone has failed, and such
  * failures are mostly temporary. So its hosts do not count as Down until the hold time is over.
  */
 import type { OutageCounts } from "./outage.js";

@@ -125,7 +125,7 @@ test("1 of 3 hosts lost: there is no replacement, which is reported, and nothing
 
 const THIRDS = (i: number): Record<string, string> => ({ zone: `z${i % 3}` });
 
-test("D9: a whole zone is lost and returns: nothing moves during the hold, whose length is shown", () => {
+test("a whole zone is lost and returns: nothing moves during the hold, whose length is shown", () => {
   const world = ready(9, 8, THIRDS);
   const from = world.commands.length;
   for (const i of [3, 6, 9]) world.kill(i);
@@ -137,7 +137,7 @@ test("D9: a whole zone is lost and returns: nothing moves during the hold, whose
   quiet(world);
 });
 
-test("D9: a zone that stays away is replaced after the hold, a single host of it at once", () => {
+test("a zone that stays away is replaced after the hold, a single host of it at once", () => {
   const world = ready(9, 8, THIRDS);
   world.kill(3);
   assert.ok(
@@ -269,7 +269,7 @@ test("a host that flaps for 10 minutes causes nothing but its restarts", () => {
   assert.deepEqual(opened(world, from), []);
 });
 
-test("D18: one shard that cannot be placed does not delay the repair of 100 others", () => {
+test("one shard that cannot be placed does not delay the repair of 100 others", () => {
   const timeOf = (withOne: boolean): number => {
     const world = World.ready(5, many(100));
     assert.ok(world.runUntil(() => world.whole, LONG_MS));

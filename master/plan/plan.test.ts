@@ -42,7 +42,7 @@ test("V3, P60: 1 of 4 hosts lost for ever is replaced by learner, catch-up, remo
   quiet(world);
 });
 
-test("V3: 2 of 5 hosts lost at once are repaired (D8 lets 2 of 5 pass)", () => {
+test("V3: 2 of 5 hosts lost at once are repaired, which is no large outage", () => {
   const world = World.ready(5, [{}, {}, { voters: 5 }].slice(0, 2));
   world.kill(1);
   world.kill(2);
@@ -57,7 +57,7 @@ test("V3: 2 of 5 hosts lost at once are repaired (D8 lets 2 of 5 pass)", () => {
     assert.ok(world.isWhole(shardId), explainShard(world.view(), 0, shardId).join("\n"));
 });
 
-test("D10, P64: a cut link of the master causes zero actions, then and after it returns", () => {
+test("P64: a cut link of the master causes zero actions, then and after it returns", () => {
   const world = World.ready(4, [{}, {}]);
   quiet(world);
   world.linkMasters(false);
@@ -68,7 +68,7 @@ test("D10, P64: a cut link of the master causes zero actions, then and after it 
   assert.deepEqual([world.commands.length, world.requests.length], before);
 });
 
-test("D10: hosts that are cut off the bus but alive are not repaired, because leaders still hear them", () => {
+test("hosts that are cut off the bus but alive are not repaired, because leaders still hear them", () => {
   const world = World.ready(4, [{}, {}]);
   quiet(world);
   world.host(3).linked = false;
@@ -76,7 +76,7 @@ test("D10: hosts that are cut off the bus but alive are not repaired, because le
   assert.equal(world.view().detector.hosts.get("h3")?.state, "Disconnected");
 });
 
-test("D8, M7: half of the hosts vanish: observe only; restarts stay allowed; they return without any change", () => {
+test("M7: half of the hosts vanish: observe only; restarts stay allowed; they return without any change", () => {
   const world = World.ready(4, [{}, {}, {}]);
   quiet(world);
   const before = world.commands.length;
@@ -105,7 +105,7 @@ test("restart in place is preferred over replacement (V6): all hosts restart, no
   assert.ok(world.commands.slice(before).every((c) => c.kind === "registerHost"));
 });
 
-test("D13: if a host returns before the promotion, the operation is canceled and the learner removed", () => {
+test("if a host returns before the promotion, the operation is canceled and the learner removed", () => {
   const world = World.ready(4, [{}]);
   quiet(world);
   const shard = world.shards.get(1);
@@ -120,7 +120,7 @@ test("D13: if a host returns before the promotion, the operation is canceled and
   quiet(world);
 });
 
-test("D13, D14, V4, P61: a host that returns after the promotion is removed; its zombie is cleaned up", () => {
+test("V4, P61: a host that returns after the promotion is removed; its zombie is cleaned up", () => {
   const world = World.ready(4, [{}]);
   quiet(world);
   const shard = world.shards.get(1);
@@ -176,7 +176,7 @@ test("flapping: a host that comes and goes faster than Down causes no membership
   assert.ok(world.commands.slice(before).every((c) => c.kind === "registerHost"));
 });
 
-test("D18: an unplaceable shard states its reason and blocks no other", () => {
+test("an unplaceable shard states its reason and blocks no other", () => {
   const world = World.ready(5, [{}, {}]);
   quiet(world);
   const first = world.shards.get(1);
@@ -205,7 +205,7 @@ test("D18: an unplaceable shard states its reason and blocks no other", () => {
   assert.match(status?.waiting ?? "", /without app rare/);
 });
 
-test("D11, V8: a shard without a quorum of data is listed and never touched", () => {
+test("V8: a shard without a quorum of data is listed and never touched", () => {
   const world = World.ready(5, [{}]);
   quiet(world);
   const members = [...(world.shards.get(1)?.membership.voters.values() ?? [])].slice(0, 2);
@@ -249,7 +249,7 @@ test("V7: after a failover in the middle of each step, the same operation contin
   }
 });
 
-test("D16: a third of all commits and requests lost: the plan still converges, nothing is done twice", () => {
+test("a third of all commits and requests lost: the plan still converges, nothing is done twice", () => {
   const world = World.ready(5, [{}, {}, {}]);
   let n = 0;
   world.lose = () => {

@@ -61,7 +61,7 @@ for (const hosts of [3, 4]) {
         world.run(20_000);
         const opened = world.commands.slice(before).filter((c) => c.kind === "openOperation");
         if (outage && !fates.includes("wiped")) assert.deepEqual(opened, [], name);
-        // D11: without a quorum the membership does not change, whatever was planned before the failures were noticed.
+        // Without a quorum the membership does not change, whatever was planned before the failures were noticed.
         if (intact < 2) assert.equal(world.shards.get(1)?.membership.configChangeIndex, cci, name);
       }
       assert.deepEqual(world.violations, [], name);
@@ -123,7 +123,7 @@ function checkFastPath(world: World): void {
   }
 }
 
-test("M1, M3, D14: any events on 5 hosts and 3 masters are safe; afterwards every shard with a quorum recovers", () => {
+test("M1, M3: any events on 5 hosts and 3 masters are safe; afterwards every shard with a quorum recovers", () => {
   const history = fc.array(fc.tuple(event, fc.integer({ min: 0, max: 12_000 })), { maxLength: 14 });
   fc.assert(
     fc.property(history, (events) => {

@@ -47,7 +47,7 @@ export const MASTERS: readonly Mutant[] = [
     file: "master/plan/housekeeping.ts",
     find: '  if (leader === undefined) return "no leader confirms it";\n',
     replace: "  if (leader === undefined) return undefined;\n",
-    invariant: "a replica is cleaned up without its leader's statement that it is no member (D14)",
+    invariant: "a replica is cleaned up without its leader's statement that it is no member",
     tests: ["master/plan/rules.test.ts"],
   },
   {
@@ -55,7 +55,7 @@ export const MASTERS: readonly Mutant[] = [
     file: "master/plan/housekeeping.ts",
     find: "ctx.view.config.timing.zombieHoldMs",
     replace: "0",
-    invariant: "the data of a zombie is removed at once (D14)",
+    invariant: "the data of a zombie is removed at once",
     tests: ["master/plan/plan.test.ts"],
   },
   {
@@ -71,7 +71,7 @@ export const MASTERS: readonly Mutant[] = [
     file: "master/detect/outage.ts",
     find: "const OBSERVE_PART = 0.5;",
     replace: "const OBSERVE_PART = 1.5;",
-    invariant: "half of the hosts are silent, and repairs continue (D8)",
+    invariant: "half of the hosts are silent, and repairs continue",
     tests: ["master/plan/named.test.ts"],
   },
   {

@@ -218,7 +218,7 @@ export class WorldModel {
     if (record?.tombstone === true || this.state.quarantines.get(shardId)?.replicaIds.includes(replicaId)) return;
     const m = this.shards.get(shardId)?.membership;
     if (m !== undefined && targetOf(m, replicaId) === host.hostId) {
-      this.violations.push(`D14: member ${replicaId} of shard ${shardId} stopped as a zombie`);
+      this.violations.push(`member ${replicaId} of shard ${shardId} stopped as a zombie`);
     }
   }
 

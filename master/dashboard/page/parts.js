@@ -117,9 +117,7 @@ export const shardLink = (shardId, name) =>
   h("a", { href: `#/shard/${shardId}` }, `shard\u00a0${shardId}`, name && ` ${name}`);
 
 /** Adds links to a text from the masters: host ids become addresses, and hosts and shards become links. */
-export function linked(message, names) {
-  // Rule numbers such as (D8) are only useful for readers of the code.
-  const text = message.replaceAll(/ \(D\d+\)/g, "");
+export function linked(text, names) {
   const parts = [];
   let at = 0;
   for (const match of text.matchAll(/[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\bshard (\d+)\b/g)) {

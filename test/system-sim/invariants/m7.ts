@@ -1,5 +1,5 @@
 /**
- * M7 (with D7, D8 and D10 of the detector): masters repair nothing during an outage that is probably their own. While
+ * M7: masters repair nothing during an outage that is probably their own. While
  * half of the hosts, or the broker, have been silent for longer than the time allowed for a host, no operation starts
  * that replaces missing replicas. And no host counts as dead while its peers hear it, however long the masters do not.
  */
