@@ -5,8 +5,9 @@
 
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
-import { type PlanView, successorsOf, thrashOf } from "../../master/plan/index.js";
+import { type PlanView, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
 import { splitFigures } from "../../master/views/split-figures.js";
+import { atOnce } from "../../master/views/time-slices.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -34,6 +35,13 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
   set("shards_unhealthy", "Shards that are not at strength", plan?.ailingShards ?? 0);
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
+  const room = view && plan && atOnce(roomNotes(view, plan));
+  set("disks_nearly_full", "Hosts whose disk is nearly full, or full", room?.disk.nearlyFull ?? 0);
+  set(
+    "room_short",
+    "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine",
+    Number(room !== undefined && (room.disk.isShort || room.heap.isShort)),
+  );
   set("operations_open", "Open operations", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);

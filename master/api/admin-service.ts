@@ -12,6 +12,7 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
+import { roomNotes } from "../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../views/keyspace-views.js";
 import type { Leading } from "../views/leading.js";
 import { planShown } from "../views/plan-view.js";
@@ -138,10 +139,16 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         }
       }
       const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
+      const room = own && (await inSlices(env.timers, roomNotes(own.view, own.plan)));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own === undefined ? [] : (await inSlices(env.timers, keyspaceFigures(own.view))).map(summaryOf);
-      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers, ...spares, keyspaces };
+      return {
+        ...statusOf(master, version, { leading: own, counts, room, why: "" }),
+        natsServers,
+        ...spares,
+        keyspaces,
+      };
     },
     listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => hostList(view)),
     listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) => shardList(own, request)),

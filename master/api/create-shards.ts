@@ -9,7 +9,7 @@ import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   type MasterView,
   type ReplicaPlace,
@@ -19,7 +19,7 @@ import {
   sameSpec,
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
+import { hostWarnings, type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
 
 const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
@@ -81,6 +81,7 @@ export async function createShards(context: CreateContext, request: CreateReques
     if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
     return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
   };
+  const hostIds = new Set<HostId>();
   const created = shardRequests.some((shardRequest) => !isKnown(shardRequest));
   for (const shardRequest of shardRequests) {
     if (signal.aborted)
@@ -88,10 +89,11 @@ export async function createShards(context: CreateContext, request: CreateReques
     const places = isKnown(shardRequest)
       ? []
       : placesFor(viewOf(master), shardRequest.spec, env.random.int(0x7fffffff));
+    for (const { hostId } of places) hostIds.add(hostId);
     reply.shardIds.push(await commit(shardRequest, places));
   }
   master.loop.poke();
-  return { ...reply, created };
+  return { ...reply, created, plan: [...reply.plan, ...hostWarnings(master.image, hostIds)] };
 }
 
 function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {

@@ -163,7 +163,7 @@ function short(ids: readonly number[]): string {
 function againstDrain({ blocked, short: full }: DrainForecast): string {
   const texts: string[] = [];
   if (blocked.length > 0) texts.push(`${listed(blocked, "member")} could not leave`);
-  if (full.length > 0) texts.push(`the disk of ${full.join(", ")} would not suffice`);
+  if (full.size > 0) texts.push(`the disk of ${[...full].join(", ")} would not suffice`);
   return texts.join("; ");
 }
 

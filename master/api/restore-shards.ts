@@ -133,7 +133,7 @@ function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): s
     return `shard ${shardId} restarts on ${order.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
-  lines.push(REPEATED_IDS);
+  lines.push(...restored.flatMap(({ order }) => order.warnings), REPEATED_IDS);
   if (lostHosts.length === 0) return lines;
   return [...lines, `silent hosts count as lost: ${lostHosts.join(", ")}. Make sure that they are off`];
 }

@@ -8,6 +8,7 @@ import { CurrentReports, type HostView } from "../detect/index.js";
 import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
+import { Room } from "./placement/room.js";
 import type { PlanMemory, PlanView } from "./types.js";
 
 /** Prefix of the keys that `noteCool` writes. */
@@ -20,6 +21,7 @@ const LARGE_BYTES = 4 * 1024 * 1024;
 export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
+  readonly room: Room;
   /** Time of the effective clock. */
   readonly nowMs: number;
   readonly seed: number;
@@ -30,8 +32,7 @@ export class PlanContext {
   readonly #incoming = new Map<HostId, number>();
   /** The incoming repairs that copy a large shard. */
   readonly #incomingLarge = new Map<HostId, number>();
-  /** The heap that open and planned operations will take on each host. */
-  readonly #incomingHeap = new Map<HostId, number>();
+  readonly #changing = new Set<ShardId>();
   readonly #requests = new Map<HostId, number>();
   readonly #restarts = new Map<HostId, number>();
   readonly #steady = new Map<HostId, DataSetId | undefined>();
@@ -52,6 +53,7 @@ export class PlanContext {
   constructor(view: PlanView, nowMs: number, seed: number) {
     this.view = view;
     this.current = new CurrentReports(view);
+    this.room = new Room(view.image);
     this.nowMs = nowMs;
     this.seed = seed;
     for (const operation of view.db.operations.values()) this.#count(operation);
@@ -273,25 +275,17 @@ export class PlanContext {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }
 
-  /** What a replica of the shard takes of a heap; 0 if it takes none, or its leader does not say. */
-  heapBytesOf(shardId: ShardId): number {
-    return this.current.leaderOf(shardId)?.info.load?.heapBytes ?? 0;
-  }
-
-  incomingHeap(hostId: HostId): number {
-    return this.#incomingHeap.get(hostId) ?? 0;
-  }
-
-  /** Counts a copy of the shard in the heap of the host. */
-  noteHeap(shardId: ShardId, to: HostId): void {
-    this.#incomingHeap.set(to, this.incomingHeap(to) + this.heapBytesOf(shardId));
-  }
-
   /** Counts the copies that an open or planned operation makes. During a split each member holds its shard twice. */
   noteSteps({ shardId, kind, steps }: Pick<Operation, "shardId" | "kind" | "steps">): void {
+    this.#changing.add(shardId);
     const members = kind === "split" ? this.view.image.replicasOf(shardId) : [];
     const added = steps.find((step) => step.kind === "addNonVoting")?.targets ?? [];
-    for (const { hostId } of [...members, ...added]) this.noteHeap(shardId, hostId);
+    for (const { hostId } of [...members, ...added]) this.room.noteCopy(hostId, shardId);
+  }
+
+  /** True if the shard has an operation, or gets one in this pass. */
+  isChanging(shardId: ShardId): boolean {
+    return this.#changing.has(shardId);
   }
 
   notePlaced(hostId: HostId): void {

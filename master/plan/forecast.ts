@@ -1,40 +1,41 @@
 /**
  * Predicts the effect of a command before it is given: of draining hosts (where the members would go, which ones could
- * not leave, whether disks suffice), of the absence of hosts (which shards would lose their quorum), and of a changed
+ * not leave, whether there is room), of the absence of hosts (which shards would lose their quorum), and of a changed
  * spec. It must use the planner's own rules.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
-import { diskOf } from "./placement/disk-load.js";
 import { readersOf } from "./placement/non-votings.js";
 import { crowdingOf, placeReplica, whyUnfit } from "./placement/placement.js";
-import { type Held, hostsHolding, type MemberFacts, type ShardFacts, shardFacts } from "./shard-status.js";
+import { DISK } from "./placement/resources.js";
+import {
+  type Held,
+  hostsHolding,
+  type MemberFacts,
+  type ShardFacts,
+  shardFacts,
+  stayingHosts,
+} from "./shard-status.js";
 import type { PlanView, Reason } from "./types.js";
 
-export interface DrainForecast {
+interface Found {
+  /** Members that could not leave, with the reason. */
+  readonly blocked: Reason[];
+  /** Members that can leave as soon as an obstacle is gone, with that obstacle. */
+  readonly delayed: Reason[];
+  /** Shards whose spread would become worse. */
+  readonly crowded: ShardId[];
+  /** The replicas that each host would receive, and the sum of their reported sizes. */
+  readonly arrivals: Map<HostId, { readonly replicas: number; readonly bytes: number }>;
+  /** Hosts that would have to take replicas although their disks are nearly full. */
+  readonly short: Set<HostId>;
+}
+
+export interface DrainForecast extends Found {
   /** Number of members that have to leave. */
   readonly members: number;
-  /** Members that could not leave, with the reason. */
-  readonly blocked: readonly Reason[];
-  /** Members that can leave as soon as a temporary obstacle is gone, with that obstacle. */
-  readonly delayed: readonly Reason[];
-  /** Shards whose spread would become worse. */
-  readonly crowded: readonly ShardId[];
-  /** Replicas that each host would receive. */
-  readonly arrivals: ReadonlyMap<HostId, Arrival>;
-  /** Hosts without enough disk space for their new replicas. */
-  readonly short: readonly HostId[];
 }
-
-interface Arrival {
-  readonly replicas: number;
-  /** An estimate: the mean size of the replicas on the source host. */
-  readonly bytes: number;
-}
-
-/** Fraction of the disk that should stay free. */
-const FREE_PART = 0.1;
 
 /** A forecast looks at every shard, so it yields regularly to the event loop. */
 type Forecast<T> = Generator<void, T, undefined>;
@@ -45,10 +46,7 @@ export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly 
   const db = withHosts(view.db, hostIds, { draining: true });
   const ctx = new PlanContext({ ...view, db }, nowMs, 0);
   const leaving = new Set(hostIds);
-  const arrivals = new Map<HostId, { replicas: number; bytes: number }>();
-  const blocked: Reason[] = [];
-  const delayed: Reason[] = [];
-  const crowded: ShardId[] = [];
+  const found: Found = { blocked: [], delayed: [], crowded: [], arrivals: new Map(), short: new Set() };
   let members = 0;
   let looked = 0;
   for (const shard of db.shards.values()) {
@@ -64,16 +62,16 @@ export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly 
     const passing = facts === undefined ? "it is still being created" : whyLater(facts);
     const why = facts === undefined || passing !== undefined ? undefined : whyFixed(facts);
     if (why !== undefined) {
-      blocked.push({ shardId, text: why });
+      found.blocked.push({ shardId, text: why });
       continue;
     }
     // Even if the obstacle is temporary, the member needs a place.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
-    const isPlaced = placeAll({ ctx, held, arrivals, blocked, delayed, crowded }, moving);
-    if (isPlaced && passing !== undefined) delayed.push({ shardId, text: passing });
+    const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : stayingHosts(facts);
+    const isPlaced = placeAll({ ctx, held, voting, found }, moving);
+    if (isPlaced && passing !== undefined) found.delayed.push({ shardId, text: passing });
   }
-  const short = [...arrivals].filter(([hostId, { bytes }]) => isShort(view, hostId, bytes)).map(([hostId]) => hostId);
-  return { members, blocked, delayed, crowded, arrivals, short };
+  return { members, ...found };
 }
 
 type Moving = Pick<MemberFacts, "hostId" | "replicaId" | "role">;
@@ -103,50 +101,43 @@ function whyFixed(facts: ShardFacts): string | undefined {
 interface Placing {
   readonly ctx: PlanContext;
   readonly held: Held;
-  readonly arrivals: Map<HostId, { replicas: number; bytes: number }>;
-  readonly blocked: Reason[];
-  readonly delayed: Reason[];
-  readonly crowded: ShardId[];
+  /** The hosts from which a repair would spread a new member away. */
+  readonly voting: readonly HostId[];
+  readonly found: Found;
 }
 
 /** Chooses places for all moving members. Returns true if each one has a place now. */
-function placeAll({ ctx, held, arrivals, blocked, delayed, crowded }: Placing, moving: readonly Moving[]): boolean {
+function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving[]): boolean {
   const { shardId, spec } = held.shard;
   const taken = hostsHolding(ctx, held);
-  const gone = new Set(moving.map((m) => m.hostId));
-  const staying = held.members.map((m) => m.hostId).filter((h) => !gone.has(h));
+  const staying = voting.filter((hostId) => !moving.some((m) => m.hostId === hostId));
   let worse = false;
   let isPlaced = true;
   for (const { role, hostId, replicaId } of moving) {
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
     const placement = placeReplica(ctx, request);
+    // Room that may be missing only delays a drain. It is refused for what an order of this move would be.
+    const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
+    if ("place" in ordered && ctx.room.isAbove(ordered.place.hostId, DISK, "relief"))
+      found.short.add(ordered.place.hostId);
     if (!("place" in placement)) {
       isPlaced = false;
-      const list = placement.temporary ? delayed : blocked;
+      const list = placement.temporary || "place" in ordered ? found.delayed : found.blocked;
       list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${placement.reason}` });
       continue;
     }
     const to = placement.place.hostId;
     worse ||= crowdingOf(ctx, to, staying) > crowdingOf(ctx, hostId, staying);
     taken.add(to);
-    staying.push(to);
+    if (role !== "nonVoting") staying.push(to);
     ctx.notePlaced(to);
-    if (role !== "witness") ctx.noteHeap(shardId, to);
-    const arrival = arrivals.get(to) ?? { replicas: 0, bytes: 0 };
-    arrivals.set(to, { replicas: arrival.replicas + 1, bytes: arrival.bytes + meanBytes(ctx.view, hostId) });
+    if (role !== "witness") ctx.room.assume(to, shardId);
+    const { replicas = 0, bytes = 0 } = found.arrivals.get(to) ?? {};
+    const sizeBytes = role === "witness" ? 0 : (ctx.current.leaderOf(shardId)?.info.load?.sizeBytes ?? 0);
+    found.arrivals.set(to, { replicas: replicas + 1, bytes: bytes + sizeBytes });
   }
-  if (worse) crowded.push(shardId);
+  if (worse) found.crowded.push(shardId);
   return isPlaced;
-}
-
-function meanBytes(view: PlanView, hostId: HostId): number {
-  const load = view.image.report(hostId)?.load;
-  return load === undefined || load.replicas === 0 ? 0 : Math.ceil(load.diskUsedBytes / load.replicas);
-}
-
-function isShort(view: PlanView, hostId: HostId, bytes: number): boolean {
-  const disk = diskOf(view.image.report(hostId)?.load);
-  return disk !== undefined && bytes > disk.freeBytes - disk.sizeBytes * FREE_PART;
 }
 
 export interface ChangeForecast {
@@ -154,6 +145,8 @@ export interface ChangeForecast {
   /** Why the new spec could not be reached; empty = it can. */
   readonly against: string;
 }
+
+const ORDERED = { avoid: "", limited: false, mark: "order" } as const;
 
 /** Predicts which members would be added, moved and removed by another spec. */
 export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): ChangeForecast {
@@ -175,7 +168,7 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
     if (leaving > 0) lines.push(`${leaving} of ${has} members of role ${role} leave`);
     for (let n = has - leaving; n < wanted; n++) {
       const slot = role === "nonVoting" ? readers.missing.at(n - wanted) : undefined;
-      const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, avoid: "", limited: false });
+      const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
       if (!("place" in placement)) {
         // A group may be defined before hosts with its labels join.
         const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
@@ -184,6 +177,7 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
       }
       const { hostId } = placement.place;
       lines.push(`one more of role ${role}, for example on ${hostId}`);
+      if (role !== "witness") lines.push(...ctx.room.warnings(hostId, shardId));
       taken.add(hostId);
       staying.push(hostId);
     }
@@ -219,12 +213,15 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   for (const { replicaId, hostId } of facts.voters) {
     const host = ctx.view.db.hosts.get(hostId);
     const others = staying.filter((other) => other !== hostId);
-    const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others, avoid: "" };
+    const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others };
     if (host === undefined || whyUnfit(ctx, host, request) === undefined) continue;
-    const placement = placeReplica(ctx, { ...request, limited: false });
+    const placement = placeReplica(ctx, { ...request, ...ORDERED });
     if ("place" in placement) {
       const to = placement.place.hostId;
-      findings.lines.push(`voter ${replicaId} moves from ${hostId}, for example to ${to}`);
+      findings.lines.push(
+        `voter ${replicaId} moves from ${hostId}, for example to ${to}`,
+        ...ctx.room.warnings(to, request.shardId),
+      );
       taken.add(to);
       staying.splice(staying.indexOf(hostId), 1, to);
     } else

@@ -14,12 +14,10 @@ export {
   forecastDrain,
   placeChange,
 } from "./forecast.js";
-export { heapNotes } from "./heap-notes.js";
 export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
-export { diskWarning } from "./placement/disk-load.js";
-export { heapWarning } from "./placement/heap-room.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
+export { roomWarning } from "./placement/resources.js";
 export { plan, planHosts, planSliced } from "./plan.js";
 export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";
 export { judge, type StateAnswer, type Verdict } from "./repair/state-verdict.js";
@@ -32,6 +30,7 @@ export {
   shardLoss,
   silentMemberHosts,
 } from "./repair/survivors.js";
+export { hostWarnings, type RoomNotes, roomNotes } from "./room-notes.js";
 export { countOversized, firstShardCount } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
 export { unknownParentOf } from "./split/unknown-split.js";

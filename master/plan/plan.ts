@@ -5,11 +5,11 @@
  *
  * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
  * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
- * (replicas that are not members) → follow the operator's planner module → balance. Without a connection to the bus it
- * plans nothing; DetectorView describes the other restrictions.
+ * (replicas that are not members) → relieve hosts that are short of room → follow the operator's planner module →
+ * balance. Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
-import type { ShardId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import {
   type Command,
@@ -21,6 +21,7 @@ import {
 } from "../db/index.js";
 import { balance } from "./balance/balance.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
+import { relieve } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
 import { registrations } from "./host-registration.js";
@@ -76,9 +77,9 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   yield;
   const wanting = wantedInOrder(ctx, passes);
   const opened: PlannedAction[] = [];
+  const backlog: Backlog = { inAll: 0, perHost: 0 };
   // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
   if (replicaIds(view).length === 0) {
-    const backlog: Backlog = { inAll: 0, perHost: 0 };
     for (const [i, { pass }] of wanting.entries()) {
       opened.push(...openWanted(ctx, pass, statuses, backlog));
       // Each placement looks at all hosts.
@@ -93,14 +94,9 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const ordered = orderedLeaders(ctx);
   notDone.push(...ordered.notDone);
   const leaving = ctx.mayPlan ? yield* leaveSlowHosts(ctx) : [];
-  for (const [hostId, why] of ctx.slow.hosts) {
-    notDone.push({ shardId: 0, text: `moving leaders off slow host ${hostId}: ${why}` });
-  }
-  for (const { hostId, state, reason } of detector.hosts.values()) {
-    if (state === "Isolated") notDone.push({ shardId: 0, text: `host ${hostId} gets no replicas: ${reason}` });
-  }
-  if (ctx.slow.tooMany !== "") notDone.push({ shardId: 0, text: ctx.slow.tooMany });
   yield;
+  const { actions: relieving, unrelieved } = yield* relieve(ctx, backlog.inAll + backlog.perHost > 0);
+  notDone.push(...hostNotes(ctx, unrelieved).map((text) => ({ shardId: 0, text })));
   if (view.planner?.problem) notDone.push({ shardId: 0, text: view.planner.problem });
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
   const balanced = yield* balance(ctx, wanting.length > 0 || ctx.repairsOpen > 0 || isSplitting(view, opened));
@@ -117,6 +113,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
     ...leaving,
     ...passes.flatMap((p) => p.zombies),
     ...tombstones.actions(),
+    ...relieving,
     ...followed,
     ...balanced.actions,
   ];
@@ -131,7 +128,17 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   }
   const counts = { healthyShards: living - ailing, ailingShards: ailing, unavailableShards: unavailable };
   const coverage = { led: living - leaderless, shards: living };
-  return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory };
+  return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory, unrelieved };
+}
+
+function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, string>): string[] {
+  const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
+  return [
+    ...[...slow.hosts].map(([hostId, why]) => `moving leaders off slow host ${hostId}: ${why}`),
+    ...isolated.map(({ hostId, reason }) => `host ${hostId} gets no replicas: ${reason}`),
+    ...(slow.tooMany === "" ? [] : [slow.tooMany]),
+    ...[...unrelieved].map(([hostId, why]) => `host ${hostId} is short of room, and keeps its replicas: ${why}`),
+  ];
 }
 
 /** A move would delay the next split, and copy objects that are about to be divided. */
@@ -317,7 +324,7 @@ function openWanted(
     settle({
       health: built.temporary ? status.health : "unplaceable",
       waiting: `${wantedOperation.reason}; ${built.reason}`,
-      ...(built.lacksHeap === true && !built.temporary && { lacksHeap: true }),
+      ...(!built.temporary && { lacks: built.lacks ?? [] }),
     });
     return built.instead === undefined ? [] : [built.instead];
   }

@@ -260,3 +260,8 @@ export function hostsHolding(ctx: PlanContext, { shard, members }: Held): Set<Ho
   for (const seen of ctx.view.image.replicasOf(shard.shardId)) hosts.add(seen.hostId);
   return hosts;
 }
+
+/** The hosts from which a new member is spread away: those of the voters and witnesses that stay. */
+export function stayingHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
+  return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
+}

@@ -5,6 +5,7 @@ import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js
 import type { ShardPlacement } from "../../shared/types/placement.js";
 import type { Command, MasterView } from "../db/index.js";
 import type { DetectorView, DetectTiming, ObservationView } from "../detect/index.js";
+import type { ResourceName } from "./placement/resources.js";
 
 /** Durations and limits of repair and balancing. */
 export interface PlanConfig {
@@ -156,8 +157,8 @@ export interface ShardStatus {
   readonly waiting: string;
   /** One line for each replica that is stalled, slow or stuck. They are part of `waiting`, too. */
   readonly troubles?: readonly string[];
-  /** It needs another replica, and the hosts that may take one have no room in their heaps. */
-  readonly lacksHeap?: boolean;
+  /** It needs another replica, and the hosts that may take one lack these. */
+  readonly lacks?: readonly ResourceName[];
 }
 
 /** An action that is not taken, with the reason. `shardId` 0: concerns the whole deployment. */
@@ -185,4 +186,6 @@ export interface Plan {
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
+  /** Why no replica is moved away from a host that is short of room. */
+  readonly unrelieved?: ReadonlyMap<HostId, string>;
 }

@@ -8,14 +8,13 @@ import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import type { Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
-  diskWarning,
   explainSlowHosts,
-  heapNotes,
-  heapWarning,
   levelLines,
   levelNote,
   type Plan,
   type PlanView,
+  type RoomNotes,
+  roomWarning,
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
@@ -37,11 +36,12 @@ interface StatusContext {
   readonly leading: Leading | undefined;
   /** Undefined if another master leads. */
   readonly counts: ShardCounts | undefined;
+  readonly room?: RoomNotes | undefined;
   /** Why the leader could not be asked. */
   readonly why: string;
 }
 
-export function statusOf(master: Master, version: string, { leading, counts, why }: StatusContext) {
+export function statusOf(master: Master, version: string, { leading, counts, room, why }: StatusContext) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
   const { replicaId } = master;
   const { lineage, configChangeIndex } = master.store.info();
@@ -63,7 +63,8 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
-    heapNotes: leading === undefined ? [] : heapNotes(leading.view, leading.plan),
+    heapNotes: room?.heap.lines ?? [],
+    diskNotes: room?.disk.lines ?? [],
     networkNotes: networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
@@ -158,8 +159,8 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
   const reasons = [
     seen?.reason ?? "no report since this master began listening",
     note,
-    diskWarning(load),
-    seen?.fresh === true ? heapWarning(load) : "",
+    roomWarning("disk", load),
+    seen?.fresh === true ? roomWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     record.admitted || record.removed ? "" : "not admitted",

@@ -2,10 +2,15 @@
 import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";
 
+export interface ReportedSpace extends DiskSpace {
+  /** Set if the figures are those of the log's disk. Copies of shards go to the other one. */
+  readonly data?: DiskSpace;
+}
+
 export class FullestDisk {
   readonly #files: Files;
   readonly #place: DataPlace;
-  #last: DiskSpace | undefined;
+  #last: ReportedSpace | undefined;
 
   constructor(files: Files, place: DataPlace) {
     this.#files = files;
@@ -13,12 +18,12 @@ export class FullestDisk {
   }
 
   /** Returns the last known value if the measurement fails, so that the report can still be sent. */
-  async space(): Promise<DiskSpace> {
+  async space(): Promise<ReportedSpace> {
     const { dataDir, walDir } = this.#place;
     try {
       const data = await this.#spaceOf(dataDir);
       const log = walDir === undefined ? data : await this.#spaceOf(walDir);
-      this.#last = log.freeBytes < data.freeBytes ? log : data;
+      this.#last = log.freeBytes < data.freeBytes ? { ...log, data } : data;
     } catch (error) {
       if (this.#last === undefined) throw error;
     }

@@ -67,7 +67,7 @@ export interface ReportContext {
 
 /** Creates the complete report of a host, for masters and for the gRPC API. */
 export async function hostReport(host: ReportedHost, context: ReportContext): Promise<NodeHostInfo> {
-  const { freeBytes, sizeBytes } = await context.disk.space();
+  const { freeBytes, sizeBytes, data } = await context.disk.space();
   await context.loads.measure();
   const { identity, clusterInfo, logInfo, raftAddress, log, ...rest } = host.getNodeHostInfo({
     skipStateHash: context.skipStateHash ?? false,
@@ -106,6 +106,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
       diskUsedBytes: log.diskBytes,
       diskFreeBytes: freeBytes,
       diskSizeBytes: sizeBytes,
+      ...(data && { dataFreeBytes: data.freeBytes, dataSizeBytes: data.sizeBytes }),
       diskFull: rest.diskFull,
       rssBytes: context.env.rssBytes?.() ?? 0,
       writesPerSecond: context.meter.writesPerSecond(clusterInfo),

@@ -11,15 +11,12 @@ import type { Env, Gauge, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isDiskFull } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { DiskState, ReserveState } from "../../shared/types/disk-state.js";
+import { type DiskState, keptFreeBytes, type ReserveState, reservePart } from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
 
 export const RESERVE_FILE = "reserve";
 
 const MIB = 1024 * 1024;
-/** Both parts of the reserve have this size on the smallest disks, and their share of larger ones up to a limit. */
-const PART_BYTES_MIN = 2 * MIB;
-const FREE_SHARE = 1 / 16;
 const FILE_SHARE = 1 / 32;
 /** The piece of the file that is kept for the next start. */
 const START_BYTES = MIB / 2;
@@ -104,8 +101,8 @@ export class DiskReserve {
     // Some file systems do not tell their size.
     if (sizeBytes === 0) return LOOK_MS.max;
     if (this.#isInUse === undefined) await this.#measure();
-    const keptFree = partOf(sizeBytes * FREE_SHARE, LIMITS.diskReserveFreeBytesMax);
-    const wholeFile = partOf(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
+    const keptFree = keptFreeBytes(sizeBytes);
+    const wholeFile = reservePart(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
     const usable = freeBytes + this.#fileBytes;
     const roomBytes = usable - keptFree - wholeFile;
     // A restart alone must not let writes resume.
@@ -181,8 +178,4 @@ export class DiskReserve {
     this.#hasWarned = true;
     return LOOK_MS.max;
   }
-}
-
-function partOf(share: number, bytesMax: number): number {
-  return Math.max(PART_BYTES_MIN, Math.min(bytesMax, Math.floor(share)));
 }

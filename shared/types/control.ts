@@ -265,6 +265,9 @@ export interface HostLoad {
   readonly cpuPercent: number;
   /** Usable size of the file system, used or free, by anyone. 0 if unknown, as from version 0.1. */
   readonly diskSizeBytes: number;
+  /** The disk of the data directory, if the figures above are those of a log on another disk. From version 0.6 on. */
+  readonly dataFreeBytes?: number;
+  readonly dataSizeBytes?: number;
   /** Writes are refused because the log's disk is full. */
   readonly diskFull: boolean;
   /** Entries per second that leaders on this host have committed since the last report. */

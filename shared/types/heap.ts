@@ -7,6 +7,8 @@
 export const HEAP_SHARES = {
   /** Operators are warned, and balancing brings no more replicas. */
   nearlyFull: 0.7,
+  /** The masters move replicas away. */
+  relieved: 0.75,
   /** Repairs bring no more replicas. The distance to `full` is left for clients, and for errors of estimates. */
   planned: 0.8,
   /** Shards in memory take only deletions. */

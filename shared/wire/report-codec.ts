@@ -222,6 +222,9 @@ function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
     diskFull: m.diskFull === true,
     writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),
     writeMicros: uint(m.writeMicros, "writeMicros"),
+    ...(m.dataSizeBytes
+      ? { dataFreeBytes: uint(m.dataFreeBytes, "dataFreeBytes"), dataSizeBytes: uint(m.dataSizeBytes, "dataSizeBytes") }
+      : {}),
     ...(m.heapLimitBytes
       ? {
           heapLiveBytes: uint(m.heapLiveBytes, "heapLiveBytes"),

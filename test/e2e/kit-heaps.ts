@@ -4,7 +4,6 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
-import { heapShare } from "../../master/plan/placement/heap-room.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -81,7 +80,7 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
     restart: (host: Member, heapMib: number) => withHeap(heapMib, () => cluster.restartHost(host)),
     reports,
     /** The live share of the heap, as each running host reports it. */
-    shares: async () => (await reports()).map(({ load }) => heapShare(load)),
+    shares: async () => (await reports()).map(({ load }) => (load.heapLiveBytes ?? 0) / (load.heapLimitBytes || 1)),
     /** A new client. It returns the log with a number. */
     async logs(): Promise<(number: number) => Log> {
       if (app === "kv") return await kvLogs(t, seeds());

@@ -1,7 +1,8 @@
 /** The whole system with finite heaps, on virtual time. The invariant M14 holds throughout. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { forecastDrain, heapNotes } from "../../master/plan/index.js";
+import { forecastDrain, roomNotes } from "../../master/plan/index.js";
+import { atOnce } from "../../master/views/time-slices.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { volume } from "../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
@@ -31,7 +32,7 @@ async function filled(options: SystemOptions, sizeOf: (shardId: number) => numbe
   };
   return {
     ...{ run, system, world, view, shardIds, membersOf, restart },
-    notes: () => heapNotes(view(), loop().lastPlan ?? assert.fail()).join("\n"),
+    notes: () => atOnce(roomNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
     degraded: () => loop().lastPlan?.ailingShards,
     shareOf: (number: number) => {
       const heap = system.heaps.get(number) ?? assert.fail();

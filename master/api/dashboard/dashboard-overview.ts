@@ -5,7 +5,7 @@ import type { Env } from "../../../shared/env/env.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { heapNotes } from "../../plan/index.js";
+import { roomNotes } from "../../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { shardCounts, stallLines, stateOf } from "../../views/shard-views.js";
@@ -60,14 +60,15 @@ export function* overview(looking: Looking): Sliced<object> {
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
-  yield;
+  const room = yield* roomNotes(view, plan);
   const { backup, certificates } = looking.protection?.() ?? {};
   return {
     backup: backup && pick(backup, "text", "needsAttention"),
     certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
-    heapNotes: heapNotes(view, plan),
+    heapNotes: room.heap.lines,
+    diskNotes: room.disk.lines,
     shardCounts: counts,
     hostCounts: hostCounts(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),

@@ -38,6 +38,7 @@ export const overviewPage = {
       ),
       objectProblems(answer.troubledKeyspaces ?? [], names),
       noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
+      noteList("Disks", answer.diskNotes ?? [], names),
       noteList("Memory", answer.heapNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),
       ...protection(answer, true),

@@ -1,30 +1,24 @@
 /**
  * Improves a healthy deployment: moves voters to hosts that fit the placement rules or the spread better, replicas from
- * nearly full disks to emptier ones, replicas from hosts with many to hosts with few, and leaderships.
+ * hosts with many to hosts with few, and leaderships.
  *
  * It must terminate. So it works only while all hosts have been healthy for a while and no repair is needed, moves each
  * shard at most once per `coolMs`, and moves only what improves the balance by more than the tolerance, counting open
  * moves as done.
  */
 
-import { HEAP_SHARES } from "../../../shared/types/heap.js";
-import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import type { Command, HostRecord, ShardRecord, ShardSpec } from "../../db/index.js";
-import { compareInTable, retirementOf, targetOf } from "../../db/index.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { HostRecord, ShardRecord } from "../../db/index.js";
+import { compareInTable, retirementOf } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { isTooOld } from "../host-levels.js";
-import { diskPart, isNearlyFull, isRoomy } from "../placement/disk-room.js";
-import { hasHeapFor } from "../placement/heap-room.js";
-import { compareRanks, placeReplica, spreadCost, whyNot } from "../placement/placement.js";
-import { fits } from "../placement/placement-rules.js";
-import { commit } from "../repair/host-requests.js";
-import { guardStep } from "../repair/quorum-guard.js";
-import { stepsFor } from "../repair/repair.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
+import { compareRanks, placeReplica, spreadCost } from "../placement/placement.js";
+import { DISK } from "../placement/resources.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import type { PlannedAction, Reason } from "../types.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
 import type { StuckShard } from "./hot-shards.js";
+import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
 
 const SHARDS_PER_SLICE = 32;
 /** Maximum number of shards per pass that are checked for better places. */
@@ -58,24 +52,12 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   const recent = movedLately(ctx);
   const actions: PlannedAction[] = [];
   yield* improve(ctx, recent, actions);
-  yield* makeRoom({ ctx, hosts, recent, actions });
   yield* even({ ctx, hosts, recent, actions });
   const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
   if (quick.length < 2) return { actions, notDone: [] };
   const { actions: transfers, stuck } = yield* balanceLeaders(ctx, quick);
   if (stuck !== undefined && actions.length === 0) actions.push(...makeWay({ ctx, hosts, recent, actions }, stuck));
   return { actions: [...actions, ...transfers], notDone: [] };
-}
-
-/** Hosts that may hold replicas. */
-function inUse(ctx: PlanContext): HostRecord[] {
-  const hosts: HostRecord[] = [];
-  for (const host of ctx.view.db.hosts.values()) {
-    const state = ctx.host(host.hostId)?.state;
-    if (!host.admitted || state === "Isolated" || state === "Failing" || isTooOld(ctx.view, host.hostId)) continue;
-    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isSick(host.hostId)) hosts.push(host);
-  }
-  return hosts;
 }
 
 /** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
@@ -95,40 +77,6 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): string | undefined {
   return ctx.held("calm", calmMs)
     ? undefined
     : `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`;
-}
-
-interface Moved {
-  /** Hosts that the shard left recently. It does not return to them. */
-  readonly from: ReadonlySet<HostId>;
-  readonly hot: boolean;
-}
-
-/** Recent moves by shard. Taken from the history of operations, so that a new leader knows them, too. */
-function movedLately(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
-  const moved = new Map<ShardId, { from: Set<HostId>; hot: boolean }>();
-  for (const operation of ctx.view.db.history) {
-    if (operation.kind !== "move") continue;
-    const entry = moved.get(operation.shardId) ?? { from: new Set(), hot: false };
-    const old = targetOf(operation, "remove");
-    if (old !== undefined) entry.from.add(old.hostId);
-    entry.hot ||= ctx.view.wallClockMs - operation.updatedAtMs < ctx.view.config.coolMs;
-    moved.set(operation.shardId, entry);
-  }
-  return moved;
-}
-
-/** Facts of a shard that is healthy and has no open operation; otherwise undefined. */
-function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
-  if (shard.confirmed === undefined || shard.tombstone || shard.operationId !== 0 || shard.failure !== undefined) {
-    return undefined;
-  }
-  if (ctx.heldBack(shard) !== "") return undefined;
-  const facts = shardFacts(ctx, shard, shard.confirmed);
-  const { leader, members, voters, inconsistent, toConfirm } = facts;
-  const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
-  const whole =
-    voters.length === shard.spec.voters && members.every((m) => m.live && !m.leaving && m.trouble === undefined);
-  return quiet && whole && guardStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
 }
 
 /** Moves voters to hosts that fit the placement rules or the spread better. */
@@ -172,45 +120,21 @@ function isCrowded(ctx: PlanContext, { spec, confirmed }: ShardRecord): boolean 
 }
 
 function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undefined {
-  const { shard, voters, witnesses } = facts;
-  const { spec, shardId } = shard;
+  const { spec, shardId } = facts.shard;
   const taken = hostsHolding(ctx, facts);
-  for (const victim of voters) {
-    const staying = [...voters, ...witnesses].filter((m) => m !== victim).map((m) => m.hostId);
-    const about = { spec, role: "voter" as const, staying };
+  for (const victim of facts.voters) {
+    const about = { spec, role: "voter" as const, staying: stayingHosts(facts, victim) };
     const cost = spreadCost(ctx, about, victim.hostId);
     if (cost.every((c) => c === 0)) continue;
-    const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true });
-    if (!("place" in placement)) continue;
-    const to = placement.place.hostId;
+    const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
+    const host = "place" in placement ? ctx.view.db.hosts.get(placement.place.hostId) : undefined;
+    if (host === undefined) continue;
+    const to = host.hostId;
     if (ctx.isSick(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
       continue;
-    return move(ctx, facts, { victim, to, reason: `better spread or fit with the placement rules on ${to}` });
+    return startMove(ctx, facts, { victim, host, why: `better spread or fit with the placement rules on ${to}` });
   }
   return undefined;
-}
-
-interface Move {
-  readonly victim: MemberFacts;
-  readonly to: HostId;
-  readonly reason: string;
-}
-
-function move(ctx: PlanContext, facts: ShardFacts, { victim, to, reason }: Move): PlannedAction | undefined {
-  const host = ctx.view.db.hosts.get(to);
-  if (host === undefined) return undefined;
-  const { shardId, dataSets } = facts.shard;
-  const { replicaId, hostId } = victim;
-  const place = { replicaId: 0, hostId: to, dataSetId: host.dataSetId };
-  // A non-voting member is not promoted.
-  const kind = victim.role === "voter" ? "move" : "addNonVoting";
-  const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
-  const { lineage, configChangeIndex: cci } = facts.membership;
-  const base = { operation: "move" as const, shardId, reason: `replica ${replicaId} on ${hostId}: ${reason}`, steps };
-  const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
-  ctx.noteNewMove(hostId, to);
-  ctx.noteHeap(shardId, to);
-  return commit(shardId, command, base.reason);
 }
 
 /** Two hosts are uneven if they differ by more replicas than this: 1 or 2, or 5 % of the mean. */
@@ -231,53 +155,17 @@ interface Evening {
 }
 
 /**
- * Moves replicas away from nearly full disks. Reports show the freed space with a delay, so a host that lost replicas
- * is not checked again for `coolMs`.
- */
-function* makeRoom({ ctx, hosts, recent, actions }: Evening): Generator<void, void, undefined> {
-  const full = hosts.filter(({ hostId }) => isNearlyFull(ctx, hostId) && !ctx.cooling(`disk.${hostId}`, coolMs(ctx)));
-  const opened = new Set<ShardId>(actions.map((a) => a.shardId));
-  for (const from of full) {
-    while (isNearlyFull(ctx, from.hostId)) {
-      yield;
-      const roomy = hosts.filter(({ hostId }) => isRoomy(ctx, hostId) && ctx.mayMove(from.hostId, hostId));
-      roomy.sort((a, b) => diskPart(ctx, a.hostId) - diskPart(ctx, b.hostId) || order(a, b));
-      const step = { ctx, tolerance: 0, opened, recent, reason: "its disk is nearly full" };
-      const action = firstOf(roomy, (to) => moveOne(step, from, to));
-      if (action === undefined) break;
-      ctx.noteCool(`disk.${from.hostId}`);
-      opened.add(action.shardId);
-      actions.push(action);
-    }
-  }
-}
-
-function coolMs(ctx: PlanContext): number {
-  return ctx.view.config.coolMs;
-}
-
-function firstOf<T, R>(items: readonly T[], find: (item: T) => R | undefined): R | undefined {
-  for (const item of items) {
-    const found = find(item);
-    if (found !== undefined) return found;
-  }
-  return undefined;
-}
-
-/**
  * Moves one replica at a time from the host with the most to the host with the fewest, until they are even or a limit
  * is reached.
  */
 function* even({ ctx, hosts, recent, actions }: Evening): Generator<void, void, undefined> {
   const tolerance = toleranceOf(ctx, hosts);
-  const opened = new Set<ShardId>(actions.map((a) => a.shardId));
   const { movesMax } = ctx.view.config;
   for (let n = 0; n < movesMax; n++) {
     yield;
     const byLoad = [...hosts].sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId) || order(a, b));
-    const action = evenOnce({ ctx, tolerance, opened, recent, reason: "fewer replicas there" }, byLoad);
+    const action = evenOnce({ ctx, tolerance, recent }, byLoad);
     if (action === undefined) return;
-    opened.add(action.shardId);
     actions.push(action);
   }
 }
@@ -295,20 +183,19 @@ const WAY = "hot.way";
 function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard): PlannedAction[] {
   const moved = recent.get(shard.shardId);
   // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
-  const facts = moved?.hot === true || ctx.cooling(WAY, coolMs(ctx)) ? undefined : settled(ctx, shard);
+  const facts = moved?.hot === true || ctx.cooling(WAY, ctx.view.config.coolMs) ? undefined : settled(ctx, shard);
   if (facts === undefined) return [];
   const tolerance = toleranceOf(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
   followers.sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId));
   for (const hostId of better) {
     const to = ctx.view.db.hosts.get(hostId);
-    if (to === undefined || moved?.from.has(hostId) === true || !isRoomy(ctx, hostId)) continue;
+    if (to === undefined || moved?.from.has(hostId) === true) continue;
     for (const victim of followers) {
       const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(victim.hostId) - 1);
       if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayGo(ctx, facts, victim, to)) continue;
-      const action = move(ctx, facts, { victim, to: hostId, reason: `the shard is hot, and ${hostId} is less busy` });
       ctx.noteCool(WAY);
-      return action === undefined ? [] : [action];
+      return [startMove(ctx, facts, { victim, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
     }
   }
   return [];
@@ -317,15 +204,13 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
 interface Step {
   readonly ctx: PlanContext;
   readonly tolerance: number;
-  readonly opened: ReadonlySet<ShardId>;
   readonly recent: ReadonlyMap<ShardId, Moved>;
-  readonly reason: string;
 }
 
 function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | undefined {
   const { ctx, tolerance } = step;
   // A replica that left a full disk must not return because the host has few replicas now.
-  const fewest = byLoad.filter(({ hostId }) => isRoomy(ctx, hostId)).reverse();
+  const fewest = byLoad.filter(({ hostId }) => !ctx.room.isAbove(hostId, DISK, "balance")).reverse();
   for (const from of byLoad.slice(0, SIDES_MAX)) {
     for (const to of fewest.slice(0, SIDES_MAX)) {
       const apart = ctx.weightOf(from.hostId) - ctx.weightOf(to.hostId);
@@ -339,44 +224,24 @@ function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | un
 }
 
 /** Finds a member that can move between the two hosts without a worse spread of its shard. Prefers followers. */
-function moveOne({ ctx, opened, recent, reason }: Step, from: HostRecord, to: HostRecord): PlannedAction | undefined {
+function moveOne({ ctx, recent }: Step, from: HostRecord, to: HostRecord): PlannedAction | undefined {
   const replicas = [...ctx.view.image.replicasOn(from.hostId)];
   const start = replicas.length === 0 ? 0 : ctx.seed % replicas.length;
   let led: { readonly facts: ShardFacts; readonly victim: MemberFacts } | undefined;
   let tries = 0;
+  const why = "fewer replicas there";
   for (let i = 0; i < replicas.length && tries < TRIES_MAX; i++) {
     const info = replicas[(start + i) % replicas.length];
     const shard = info === undefined || info.role === "witness" ? undefined : ctx.view.db.shards.get(info.shardId);
-    if (shard === undefined || opened.has(shard.shardId) || retirementOf(ctx.view.db, shard.shardId)) continue;
+    if (shard === undefined || retirementOf(ctx.view.db, shard.shardId)) continue;
     const moved = recent.get(shard.shardId);
     if (moved?.hot === true || moved?.from.has(to.hostId) === true) continue;
     tries += 1;
     const facts = settled(ctx, shard);
     const victim = facts?.members.find((m) => m.hostId === from.hostId && m.role !== "witness");
     if (facts === undefined || victim === undefined || !mayGo(ctx, facts, victim, to)) continue;
-    if (facts.leader?.info.replicaId !== victim.replicaId) return move(ctx, facts, { victim, to: to.hostId, reason });
+    if (facts.leader?.info.replicaId !== victim.replicaId) return startMove(ctx, facts, { victim, host: to, why });
     led ??= { facts, victim };
   }
-  return led === undefined ? undefined : move(ctx, led.facts, { victim: led.victim, to: to.hostId, reason });
-}
-
-function mayGo(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: HostRecord): boolean {
-  const { spec, shardId } = facts.shard;
-  const staying = [...facts.voters, ...facts.witnesses].filter((m) => m !== victim).map((m) => m.hostId);
-  const about = { spec, role: victim.role, staying };
-  const taken = hostsHolding(ctx, facts);
-  if (victim.role === "nonVoting" && !fillsSameSlots(ctx, spec, victim.hostId, to)) return false;
-  if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true }) !== undefined) return false;
-  if (!hasHeapFor(ctx, to.hostId, shardId, HEAP_SHARES.nearlyFull)) return false;
-  return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, victim.hostId)) <= 0;
-}
-
-/**
- * True if the non-voting member belongs to the same groups on the new host. A member that covers its host never moves.
- */
-function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
-  const { groups, cover } = ctx.rules(spec);
-  const from = ctx.view.db.hosts.get(hostId);
-  if (from === undefined || cover.length > 0) return false;
-  return groups.every(({ filters }) => !fits(from, filters) || fits(to, filters));
+  return led === undefined ? undefined : startMove(ctx, led.facts, { victim: led.victim, host: to, why });
 }

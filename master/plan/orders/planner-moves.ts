@@ -9,16 +9,15 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
+import { startMove } from "../balance/moves.js";
 import type { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
-import { isLow } from "../placement/disk-room.js";
 import { hasPlanner } from "../placement/placement-rules.js";
-import { commit } from "../repair/host-requests.js";
 import type { MemberFacts } from "../shard-status.js";
 import type { PlannedAction, ShardStatus } from "../types.js";
 import type { LedShard } from "./changeable.js";
 import { ledShard, whyNotLead } from "./leader-move.js";
-import { openMove, whyForbidden } from "./replica-move.js";
+import { whyForbidden } from "./replica-move.js";
 
 const SHARDS_PER_SLICE = 32;
 
@@ -49,7 +48,15 @@ export function* followPlanner(
     if (reasons.length === 0) continue;
     const waiting = [status?.waiting, ...reasons].filter(Boolean).join("; ");
     const doing = status?.doing ?? "";
-    statuses.set(shardId, { shardId, health: "healthy", unavailable: false, margin: facts.margin, doing, waiting });
+    statuses.set(shardId, {
+      ...status,
+      shardId,
+      health: "healthy",
+      unavailable: false,
+      margin: facts.margin,
+      doing,
+      waiting,
+    });
   }
   return actions;
 }
@@ -86,11 +93,8 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
         refusal ??= `a replica on ${host.hostId}: ${against}`;
         continue;
       }
-      ctx.noteNewMove(victim.hostId, host.hostId);
-      if (victim.role !== "witness") ctx.noteHeap(shardId, host.hostId);
       ctx.noteCool(`left.${shardId}.${victim.hostId}`);
-      const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
-      return commit(shardId, command, `moving replica ${victim.replicaId} to ${host.hostId}: ${why}`);
+      return startMove(ctx, facts, { victim, host, why: `move to ${host.hostId} requested: ${why}` });
     }
   }
   return refusal;
@@ -105,7 +109,7 @@ function whyLater(ctx: PlanContext, { shard }: LedShard, victim: MemberFacts, { 
   }
   if (ctx.repairsOpen > 0) return "repairs come first";
   if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return "a replica has just left this host";
-  if (isLow(ctx, hostId)) return "the disk is nearly full";
+  if (ctx.room.isLow(hostId, shardId)) return "its disk or heap is nearly full, or would be";
   return ctx.mayMove(victim.hostId, hostId) ? "" : "the limit of concurrent moves is reached";
 }
 

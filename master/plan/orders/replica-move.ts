@@ -14,7 +14,7 @@ import { readersOf } from "../placement/non-votings.js";
 import { compareRanks, spreadCost, whyNot } from "../placement/placement.js";
 import { guardStep } from "../repair/quorum-guard.js";
 import { stepsFor } from "../repair/repair.js";
-import { hostsHolding, type MemberFacts, type ShardFacts } from "../shard-status.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
 import { changeable } from "./changeable.js";
 
@@ -65,7 +65,8 @@ export function orderMove(view: PlanView, order: MoveOrder): OrderedMove {
   const lines = [`replica ${replicaId} of shard ${shardId} moves from ${from} to ${to}: a copy joins, then it leaves`];
   if (facts.leader.info.replicaId === replicaId)
     lines.push("it is the leader, and transfers leadership before it is removed");
-  const command = openMove(facts, { victim, host, why, atMs: view.wallClockMs });
+  if (victim.role !== "witness") lines.push(...ctx.room.warnings(to, shardId));
+  const command = openMove(facts, { victim, host, why: `move to ${to} requested: ${why}`, atMs: view.wallClockMs });
   return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, victim, host) };
 }
 
@@ -110,16 +111,12 @@ export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: Member
   const taken = hostsHolding(ctx, facts);
   if (taken.has(host.hostId)) return `${host.hostId} holds a replica of the shard, or data of a former one`;
   const staying = stayingHosts(facts, victim);
-  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
+  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "order" as const };
   const unfit = whyNot(ctx, host, request);
   if (unfit !== undefined) return `${host.hostId} is ${unfit}`;
   return role === "nonVoting" && !isWantedThere(ctx, facts, victim, host)
     ? `no placement rule allows it on ${host.hostId}`
     : "";
-}
-
-function stayingHosts({ voters, witnesses }: ShardFacts, victim: MemberFacts): readonly HostId[] {
-  return [...voters, ...witnesses].filter((m) => m !== victim).map((m) => m.hostId);
 }
 
 /** True if the non-voting member fills a slot of the rules on the new host, and leaves none empty. */
@@ -152,14 +149,17 @@ interface Move {
   readonly atMs: number;
 }
 
-export function openMove({ shard, membership }: ShardFacts, { victim, host, why, atMs }: Move): Command {
+export function openMove(
+  { shard, membership }: ShardFacts,
+  { victim, host, why, atMs }: Move,
+): Extract<Command, { readonly kind: "openOperation" }> {
   const { shardId, dataSets } = shard;
   const { replicaId, hostId, role } = victim;
   const place = { replicaId: 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
   const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
   const operation = role === "witness" ? "addWitness" : "move";
-  const reason = `replica ${replicaId} on ${hostId}: move to ${host.hostId} requested: ${why}`;
+  const reason = `replica ${replicaId} on ${hostId}: ${why}`;
   const { lineage, configChangeIndex: cci } = membership;
   return { kind: "openOperation", operation, shardId, reason, steps, lineage, cci, atMs };
 }

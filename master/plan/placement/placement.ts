@@ -1,20 +1,18 @@
 /**
  * Chooses the host of a new replica: hard filters first, then the shard's placement rules, the spread over machines and
- * zones, free disk space and heap, the number of replicas (including planned ones), and finally the seed. Every rejected host
- * has a reason, so that the status "unplaceable" can be explained.
+ * zones, room, the number of replicas (including planned ones), and finally the seed. Every rejected host has
+ * a reason, so that the status "unplaceable" can be explained.
  */
 
-import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
-import { isLow } from "./disk-room.js";
-import { hasHeapFor, heapShare } from "./heap-room.js";
 import type { ReaderSlot } from "./non-votings.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
+import type { Mark, ResourceName } from "./resources.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;
@@ -32,15 +30,21 @@ export interface PlacementRequest {
   readonly slot?: ReaderSlot | undefined;
   /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
   readonly acceptsAbsent?: boolean;
+  /** How far the replica may fill its host. Default: "repair". */
+  readonly mark?: Mark | "none";
 }
 
-export type Placement =
-  | { readonly place: ReplicaPlace }
-  /**
-   * `temporary`: the same hosts may accept the replica later. `busy`: one of them is at its limit of copies.
-   * `lacksHeap`: one of them would take it with a larger heap.
-   */
-  | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean; readonly lacksHeap?: boolean };
+export interface Unplaced {
+  readonly reason: string;
+  /** The same hosts may accept the replica later. */
+  readonly temporary: boolean;
+  /** One of them is at its limit of copies. */
+  readonly busy?: boolean;
+  /** One of them would take the replica if it had more of these. */
+  readonly lacks?: readonly ResourceName[];
+}
+
+export type Placement = { readonly place: ReplicaPlace } | Unplaced;
 
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
 const MANY_HOSTS = 256;
@@ -63,7 +67,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
       candidates.push(host);
       continue;
     }
-    if (reason === BUSY || reason === CLEARING) soon.push(host);
+    if (reason === BUSY || reason === FILLING || reason === CLEARING) soon.push(host);
     if (PASSING.has(reason)) temporary = true;
     rejected.set(reason, (rejected.get(reason) ?? 0) + 1);
   }
@@ -76,12 +80,8 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   }
   const list = [...rejected].map(([reason, count]) => `${count} ${reason}`).sort();
   const reason = `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
-  return {
-    reason,
-    temporary,
-    ...(rejected.has(BUSY) && { busy: true }),
-    ...(rejected.has(NO_HEAP) && { lacksHeap: true }),
-  };
+  const lacks = (["disk", "heap"] as const).filter((name) => rejected.has(NO_ROOM[name]));
+  return { reason, temporary, busy: rejected.has(BUSY), lacks };
 }
 
 /**
@@ -102,11 +102,15 @@ function placeOn({ hostId, dataSetId }: HostRecord): Placement {
   return { place: { replicaId: NEW_REPLICA, hostId, dataSetId } };
 }
 
-export const NO_HEAP = "without room in the heap";
+export const NO_ROOM: Readonly<Record<ResourceName, string>> = {
+  disk: "without room on the disk",
+  heap: "without room in the heap",
+};
+const FILLING = "without room beside their incoming copies";
 const BUSY = "at the limit of incoming repairs";
 const CLEARING = "still hold data that is being removed";
 /** Obstacles that soon disappear by themselves. */
-const PASSING: ReadonlySet<string> = new Set([BUSY, CLEARING, "suspect", "restarted", "unknown"]);
+const PASSING: ReadonlySet<string> = new Set([BUSY, FILLING, CLEARING, "suspect", "restarted", "unknown"]);
 
 /** Why a host cannot take a replica of this shard; undefined = it can. */
 export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementRequest): string | undefined {
@@ -126,7 +130,9 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (request.spec.region !== "" && host.region !== request.spec.region) return `outside region ${request.spec.region}`;
   const unfit = whyUnfit(ctx, host, request);
   if (unfit !== undefined) return unfit;
-  if (request.role !== "witness" && !hasHeapFor(ctx, host.hostId, request.shardId)) return NO_HEAP;
+  const { role, shardId, mark = "repair" } = request;
+  const lack = role === "witness" || mark === "none" ? undefined : ctx.room.lackOf(host.hostId, shardId, mark);
+  if (lack !== undefined) return lack.isTemporary ? FILLING : NO_ROOM[lack.resource.name];
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return CLEARING;
   return request.limited && isBusy(ctx, host.hostId, request) ? BUSY : undefined;
@@ -195,7 +201,7 @@ function alike(ctx: PlanContext, key: string, value: string | undefined, hostIds
 
 interface Choice {
   readonly host: HostRecord;
-  /** The host is not `avoid`, has enough disk space, and shares no failure domain with the members that stay. */
+  /** The host is not `avoid`, has enough room, and shares no failure domain with the members that stay. */
   readonly isIdeal: boolean;
 }
 
@@ -212,8 +218,8 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       Number(ctx.host(host.hostId)?.reached === false),
       ...spread,
       matesOf(ctx, host, request.taken),
-      Number(isLow(ctx, host.hostId)),
-      Number(heapShare(ctx.view.image.report(host.hostId)?.load) >= HEAP_SHARES.nearlyFull),
+      Number(ctx.room.isLow(host.hostId, request.shardId)),
+      Number(ctx.room.lackOf(host.hostId, request.shardId, "balance") !== undefined),
       ctx.load(host.hostId),
     ];
     const order = best.length === 0 ? -1 : compareRanks(rank, bestRank);
@@ -223,7 +229,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
     } else if (order === 0) best.push(host);
   }
   const host = best[best.length === 0 ? 0 : ctx.pick(request.shardId, best.length)];
-  return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -1).every((cost) => cost === 0) };
+  return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -2).every((cost) => cost === 0) };
 }
 
 export function compareRanks(a: readonly number[], b: readonly number[]): number {

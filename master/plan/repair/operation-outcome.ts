@@ -1,5 +1,6 @@
 /** Result of the operation rules for one shard in one pass. */
 import type { OperationKind, OperationStep } from "../../db/index.js";
+import type { Unplaced } from "../placement/placement.js";
 import type { PlannedAction } from "../types.js";
 
 export interface Outcome {
@@ -29,12 +30,8 @@ export interface WantedOperation {
   readonly build: () => Built | NotBuilt;
 }
 
-/** No host can take the new replica; see `Placement`. */
-export interface NotBuilt {
-  readonly reason: string;
-  readonly temporary: boolean;
-  readonly busy?: boolean;
-  readonly lacksHeap?: boolean;
+/** No host can take the new replica. */
+export interface NotBuilt extends Unplaced {
   /** What is done in place of the operation. */
   readonly instead?: PlannedAction | undefined;
 }

@@ -20,7 +20,7 @@ import {
   spreadCost,
   whyUnfit,
 } from "../placement/placement.js";
-import { hostsHolding, type MemberFacts, type ShardFacts } from "../shard-status.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -136,15 +136,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
       m.replicaId,
     ];
   };
-  const ranked = facts.voters.map((m) => ({ m, rank: rank(m) }));
-  ranked.sort((a, b) => {
-    for (let i = 0; i < a.rank.length; i++) {
-      const difference = (a.rank[i] ?? 0) - (b.rank[i] ?? 0);
-      if (difference !== 0) return difference;
-    }
-    return 0;
-  });
-  return ranked[0]?.m;
+  return facts.voters.toSorted((a, b) => compareRanks(rank(a), rank(b)))[0];
 }
 
 function removing(facts: ShardFacts, victim: MemberFacts, reason: string): Decision {
@@ -178,9 +170,9 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const old = victim && placeOf(facts, victim);
     const removesFirst = victim?.lost === true && promotionRaisesQuorum(facts);
     if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old, removesFirst) };
-    const stay = [...facts.voters, ...facts.witnesses].filter((m) => m !== victim && !m.lost).map((m) => m.hostId);
+    const staying = stayingHosts(facts, victim);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
-    const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying: stay, limited: true };
+    const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying, limited: true };
     const placement = placeFirst(ctx, facts, { ...request, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (!placement.temporary && victim?.trouble !== undefined) {
@@ -268,8 +260,7 @@ type Placed = Pick<MemberFacts, "hostId">;
 function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts): MemberFacts | undefined {
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
-  const staying = [...facts.voters, ...facts.witnesses].filter((m) => m !== lost && !m.lost).map((m) => m.hostId);
-  const request = { spec, role: "voter", staying } as const;
+  const request = { spec, role: "voter", staying: stayingHosts(facts, lost) } as const;
   const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, request, hostId);
   const best = facts.nonVotings
     .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))

@@ -24,7 +24,6 @@ import { lossOf } from "./survivors.js";
 
 /** Lowest `controlLevel` of a host that supports the `restore` request. */
 const RESTORE_CONTROL_LEVEL = 4;
-/** Beginning of the note of a restore whose host or replica failed. */
 
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
 export const SOURCE = /^\/\S{1,299}$/;
@@ -35,6 +34,7 @@ export interface RestoreOrder {
   readonly commands: readonly Command[];
   /** Silent hosts of former members. The order declares them lost. */
   readonly silentHosts: readonly HostId[];
+  readonly warnings: readonly string[];
 }
 
 export interface RestoreInput {
@@ -71,7 +71,8 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
   const facts = shardFacts(ctx, shard, shard.confirmed);
   const taken = hostsHolding(ctx, facts);
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
-  const placement = placeReplica(ctx, request);
+  const roomy = placeReplica(ctx, request);
+  const placement = "place" in roomy ? roomy : placeReplica(ctx, { ...request, mark: "none" });
   if (!("place" in placement)) throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${placement.reason}`);
   const dataSetId =
     hostId && !taken.has(hostId) && ctx.current.has(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
@@ -88,7 +89,12 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
   };
   const ended = before === undefined ? [] : [endOf(before, view.wallClockMs)];
   const silentHosts = loss.allLost.filter((m) => m.silent && view.db.hosts.has(m.hostId)).map((m) => m.hostId);
-  return { hostId: place.hostId, commands: [...ended, open], silentHosts };
+  return {
+    hostId: place.hostId,
+    commands: [...ended, open],
+    silentHosts,
+    warnings: ctx.room.warnings(place.hostId, shardId),
+  };
 }
 
 function endOf({ operationId, step: fromStep }: Operation, atMs: number): Command {

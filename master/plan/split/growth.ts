@@ -123,8 +123,10 @@ function nextSplit(
   let why = "";
   for (const wish of wishes.slice(0, WISHES_MAX)) {
     const planned = planSplit(ctx, wish);
-    if ("command" in planned && (planned.against === "" || allowsPause)) return planned;
-    why ||= "command" in planned ? planned.against : planned.text;
+    const obstacle =
+      "command" in planned ? (planned.warnings[0] ?? (allowsPause ? "" : planned.against)) : planned.text;
+    if ("command" in planned && obstacle === "") return planned;
+    why ||= obstacle.replace(/^warning: /, "");
   }
   return waits(why);
 }

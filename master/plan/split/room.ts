@@ -1,13 +1,17 @@
-/** A host holds a parent and its children at once. This tells whether it has the disk and the heap for that. */
+/**
+ * A host holds a parent and its children at once. This tells when it certainly lacks the disk or the heap for that,
+ * so that even the order of an operator is refused. The masters' own splits also keep the rule for copies in
+ * placement/room.ts.
+ */
 
 import { bytesText } from "../../../shared/codec/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type ObjectStorage, storageOf } from "../../../shared/types/storage.js";
-import { openSplits } from "../../db/index.js";
+import { openSplits, type SplitRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { diskOf } from "../placement/disk-load.js";
+import { DISK, HEAP } from "../placement/resources.js";
 
 /** On disk the children's snapshots are written first, and then their tables. */
 const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
@@ -30,17 +34,15 @@ export function whyNoRoom(
   parent: ShardLoad | undefined,
   storage: ObjectStorage,
 ): string | undefined {
-  // Two splits would count on the same room, and each would make the pause of the other longer.
-  const other = openSplits(ctx.view.db).find(
-    ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
-  );
-  if (other !== undefined) return `the split of shard ${other.shardId} in progress`;
   const load = ctx.view.image.report(hostId)?.load;
   if (load === undefined) return undefined;
   const lack = (what: string, free: number, needed: number): string =>
     `${bytesText(Math.max(0, free))} of free ${what}, and the new shards may need ${bytesText(needed)}`;
   if (load.diskFull) return "a full disk";
-  const { freeBytes = Number.POSITIVE_INFINITY } = diskOf(load) ?? {};
+  const reported =
+    DISK.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
+  // Two splits must not count on the same room.
+  const freeBytes = reported - (splitOn(ctx, hostId) === undefined ? 0 : ctx.room.comingBytes(hostId, DISK));
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
   // The size of a file includes the work.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
@@ -51,12 +53,19 @@ export function whyNoRoom(
   const share = Math.min(1, (UNEVEN_FACTOR * sizeBytes) / Math.max(1, held.memoryBytes));
   const inMemory = Math.max(heapBytes, Math.min(share * heapLiveBytes, HEAP_FACTOR_MAX * sizeBytes));
   const needed = storage === "memory" ? inMemory + copiedBytes : MIRROR_FACTOR * (workBytes + copiedBytes);
-  const freeHeap = Math.max(0, HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.incomingHeap(hostId));
+  const freeHeap = Math.max(0, HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.room.comingBytes(hostId, HEAP));
   if (freeHeap < needed) return `${lack("heap", freeHeap, needed)}: raise its --max-old-space-size`;
   if (copiedBytes === 0 || held.copiedBytes + copiedBytes <= COPIED_SHARE * (freeHeap + held.copiedBytes))
     return undefined;
   const what = `no room in its heap for another copy of ${bytesText(copiedBytes)} of stored answers`;
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
+}
+
+/** The split whose children the host is making. */
+export function splitOn({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
+  return openSplits(view.db).find(
+    ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
+  );
 }
 
 /** Sums over the host's shards of objects, as their leaders report them. `memoryBytes` is the size of those in memory. */

@@ -17,7 +17,7 @@ import {
 import type { PlanContext } from "../context.js";
 import { passShard } from "../shard-rules.js";
 import { expectedPauseMs, PAUSE_MS_MAX, weightText } from "./pause.js";
-import { whyNoRoom } from "./room.js";
+import { splitOn, whyNoRoom } from "./room.js";
 
 /** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
 const PAUSE_SLACK_MS = 10_000;
@@ -41,6 +41,8 @@ export interface OrderedSplit {
   readonly expectedPauseMs: number;
   /** Description of what will happen. */
   readonly lines: readonly string[];
+  /** The lines with which an order goes on, and for which a split of the masters waits. */
+  readonly warnings: readonly string[];
   /** Why the split needs the consent of an operator. Empty if no consent is needed. */
   readonly against: string;
 }
@@ -78,9 +80,13 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     return rejected(`shard ${shardId} is not healthy: ${why || status.health}`);
   }
   const storage = storageOf(shard.spec.app);
-  for (const { hostId, role } of facts?.members ?? []) {
-    const lack = role === "witness" ? undefined : whyNoRoom(ctx, hostId, leader.load, storage);
+  const warnings: string[] = [];
+  for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
+    const lack = whyNoRoom(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return rejected(`shard ${shardId} cannot be split, because host ${hostId} has ${lack}`);
+    const other = splitOn(ctx, hostId)?.shardId;
+    if (other !== undefined) warnings.push(`warning: ${hostId} is splitting shard ${other}, so both pauses get longer`);
+    warnings.push(...ctx.room.warnings(hostId, shardId));
   }
   const pauseMs = expectedPauseMs(leader.load, storage);
   const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
@@ -94,7 +100,9 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit | Obs
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} is split into two new shards on its hosts, with slots ${halves}`,
       `it has ${weightText(leader.load, storage)}, so its calls wait for about ${secondsText(pauseMs)}`,
+      ...warnings,
     ],
+    warnings,
     against: pauseObjection(shardId, pauseMs),
   };
 }

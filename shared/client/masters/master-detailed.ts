@@ -59,6 +59,7 @@ export class DetailedMasterCalls {
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
+      diskNotes: s.diskNotes,
       networkNotes: s.networkNotes,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
       spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),

@@ -263,6 +263,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly stalledReplicas?: readonly string[];
   /** Lines about heaps that are nearly full, or have no room for a repair. */
   readonly heapNotes?: readonly string[];
+  /** Lines about disks that are nearly full, or have no room for a repair. */
+  readonly diskNotes?: readonly string[];
   /** Lines about round trips between hosts that are too long for the settings. */
   readonly networkNotes?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostLoad } from "../../../shared/types/control.js";
-import { diskWarning } from "../index.js";
+import { roomWarning } from "../index.js";
 
 const GIB = 2 ** 30;
 const LOAD: HostLoad = {
@@ -20,6 +20,6 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
     [{ diskFreeBytes: 0, diskSizeBytes: 0 }, "disk full"],
     [{ diskFreeBytes: 0, diskSizeBytes: 0, diskUsedBytes: 0 }, ""],
   ];
-  for (const [load, text] of cases) assert.equal(diskWarning({ ...LOAD, ...load }), text, JSON.stringify(load));
-  assert.equal(diskWarning(undefined), "");
+  for (const [load, text] of cases) assert.equal(roomWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
+  assert.equal(roomWarning("disk", undefined), "");
 });

@@ -1,0 +1,92 @@
+/** What balancing and relief share: which hosts and shards may take part in a move, and the move itself. */
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { isTooOld } from "../host-levels.js";
+import { openMove } from "../orders/replica-move.js";
+import { compareRanks, spreadCost, whyNot } from "../placement/placement.js";
+import { fits } from "../placement/placement-rules.js";
+import { commit } from "../repair/host-requests.js";
+import { guardStep } from "../repair/quorum-guard.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "../shard-status.js";
+import type { PlannedAction } from "../types.js";
+
+/** Hosts that may hold replicas. */
+export function inUse(ctx: PlanContext): HostRecord[] {
+  const hosts: HostRecord[] = [];
+  for (const host of ctx.view.db.hosts.values()) {
+    const state = ctx.host(host.hostId)?.state;
+    if (!host.admitted || state === "Isolated" || state === "Failing" || isTooOld(ctx.view, host.hostId)) continue;
+    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isSick(host.hostId)) hosts.push(host);
+  }
+  return hosts;
+}
+
+export interface Moved {
+  /** Hosts that the shard left recently. It does not return to them. */
+  readonly from: ReadonlySet<HostId>;
+  readonly hot: boolean;
+}
+
+/** Recent moves by shard. Taken from the history of operations, so that a new leader knows them, too. */
+export function movedLately(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
+  const moved = new Map<ShardId, { from: Set<HostId>; hot: boolean }>();
+  for (const operation of ctx.view.db.history) {
+    if (operation.kind !== "move") continue;
+    const entry = moved.get(operation.shardId) ?? { from: new Set(), hot: false };
+    const old = targetOf(operation, "remove");
+    if (old !== undefined) entry.from.add(old.hostId);
+    // Each failure in a row doubles the pause, so that a move that cannot succeed is not copied again and again.
+    const failures = ctx.view.db.shards.get(operation.shardId)?.failure?.count ?? 0;
+    entry.hot ||= ctx.view.wallClockMs - operation.updatedAtMs < ctx.view.config.coolMs * 2 ** failures;
+    moved.set(operation.shardId, entry);
+  }
+  return moved;
+}
+
+/** Facts of a shard that is healthy and has no open operation; otherwise undefined. */
+export function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+  if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
+  if (ctx.heldBack(shard) !== "") return undefined;
+  const facts = shardFacts(ctx, shard, shard.confirmed);
+  const { leader, members, voters, inconsistent, toConfirm } = facts;
+  const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
+  const whole =
+    voters.length === shard.spec.voters && members.every((m) => m.live && !m.leaving && m.trouble === undefined);
+  return quiet && whole && guardStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
+}
+
+interface Move {
+  readonly victim: MemberFacts;
+  readonly host: HostRecord;
+  readonly why: string;
+}
+
+/** Opens the move, and counts it for the later decisions of this pass. */
+export function startMove(ctx: PlanContext, facts: ShardFacts, { victim, host, why }: Move): PlannedAction {
+  const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
+  ctx.noteNewMove(victim.hostId, host.hostId);
+  ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });
+  return commit(command.shardId, command, command.reason);
+}
+
+/** True if the host has room for the member within the mark of optional moves, and the spread gets no worse. */
+export function mayGo(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: HostRecord): boolean {
+  const { spec, shardId } = facts.shard;
+  const about = { spec, role: victim.role, staying: stayingHosts(facts, victim) };
+  const taken = hostsHolding(ctx, facts);
+  if (victim.role === "nonVoting" && !fillsSameSlots(ctx, spec, victim.hostId, to)) return false;
+  if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !== undefined)
+    return false;
+  return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, victim.hostId)) <= 0;
+}
+
+/**
+ * True if the non-voting member belongs to the same groups on the new host. A member that covers its host never moves.
+ */
+function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
+  const { groups, cover } = ctx.rules(spec);
+  const from = ctx.view.db.hosts.get(hostId);
+  if (from === undefined || cover.length > 0) return false;
+  return groups.every(({ filters }) => !fits(from, filters) || fits(to, filters));
+}

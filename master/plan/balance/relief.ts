@@ -1,0 +1,111 @@
+/**
+ * Moves replicas away from hosts whose disk or heap is above the mark of relief, before they refuse writes.
+ *
+ * Unlike balancing, relief waits neither for calm, nor for dead hosts, nor for repairs that have no place. It moves only
+ * replicas that free the resource, only as many as are needed, and never to a worse spread. Only a shard whose members
+ * are all live is moved, because its quorum would otherwise depend on the new member.
+ */
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { type HostRecord, placesOf, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { RESOURCES, type Resource } from "../placement/resources.js";
+import type { PlannedAction } from "../types.js";
+import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
+
+/** Only the hosts with the most room are tried. */
+const TARGETS_MAX = 64;
+const SHARDS_PER_SLICE = 16;
+const NO_PLACE = "no other host has room for them in an equal spread";
+
+export interface Relief {
+  readonly actions: PlannedAction[];
+  /** Why nothing leaves a host that is above the mark. */
+  readonly unrelieved: Map<HostId, string>;
+}
+
+/** `areRepairsQueued`: repairs that have a place wait for a limit of copies. */
+export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Generator<void, Relief, undefined> {
+  const relief: Relief = { actions: [], unrelieved: new Map() };
+  for (const { hostId } of ctx.hosts) {
+    for (const resource of ctx.steadyDataSet(hostId) === undefined ? [] : RESOURCES) {
+      if (!ctx.room.isAbove(hostId, resource, "relief")) continue;
+      const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
+      if (why !== "") relief.unrelieved.set(hostId, why);
+    }
+  }
+  return relief;
+}
+
+function whyNotNow({ mayPlan, restraints, view }: PlanContext, areRepairsQueued: boolean): string | undefined {
+  if (!mayPlan || view.detector.mode !== "normal") return restraints.join("; ");
+  if (view.wallClockMs >= view.balanceUntilMs) return "moves wait for the setting balanceWindow";
+  return areRepairsQueued ? "repairs come first" : undefined;
+}
+
+/** Moves the largest replicas first. Returns what is in the way, if no replica leaves. */
+function* unload(
+  ctx: PlanContext,
+  from: HostId,
+  resource: Resource,
+  actions: PlannedAction[],
+): Generator<void, string> {
+  const { room } = ctx;
+  const targets = inUse(ctx).filter(({ hostId }) => !room.isAbove(hostId, resource, "balance"));
+  if (targets.length === 0) return NO_PLACE;
+  targets.sort((a, b) => room.freeBytes(b.hostId, resource) - room.freeBytes(a.hostId, resource) || 0);
+  const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: movedLately(ctx) };
+  const held = [...ctx.view.image.shardsOn(from)]
+    .map((shardId) => ({
+      shardId,
+      bytes: room.freedBytes(from, resource, shardId),
+      leaves: leaves(ctx, from, shardId),
+    }))
+    .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
+  let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
+  const obstacles = new Set<string>();
+  for (const [i, { shardId, bytes }] of held.filter((one) => one.bytes > 0 && !one.leaves).entries()) {
+    if (i % SHARDS_PER_SLICE === 0) yield;
+    if (!room.isAbove(from, resource, "relief", freedBytes)) break;
+    const move = moveAway(unloading, shardId);
+    if (typeof move === "string") obstacles.add(move);
+    else {
+      actions.push(move);
+      freedBytes += bytes;
+    }
+  }
+  return freedBytes > 0 ? "" : [...obstacles].slice(0, 3).join("; ");
+}
+
+/** A report has a replica until its data is removed, which is some time after its move. */
+function leaves({ view: { db } }: PlanContext, hostId: HostId, shardId: ShardId): boolean {
+  const shard = db.shards.get(shardId);
+  if (shard === undefined) return false;
+  const operation = db.operations.get(shard.operationId);
+  const isRemoved = operation !== undefined && targetOf(operation, "remove")?.hostId === hostId;
+  return isRemoved || shard.tombstone || !placesOf(shard, operation).has(hostId);
+}
+
+interface Unloading {
+  readonly ctx: PlanContext;
+  readonly from: HostId;
+  readonly resource: Resource;
+  readonly targets: readonly HostRecord[];
+  readonly recent: ReadonlyMap<ShardId, Moved>;
+}
+
+/** The move, or why there is none. */
+function moveAway({ ctx, from, resource, targets, recent }: Unloading, shardId: ShardId): PlannedAction | string {
+  const shard = ctx.view.db.shards.get(shardId);
+  if (shard === undefined) return "a shard is not known to the masters";
+  if (ctx.heldBack(shard) !== "") return `a shard stays, because ${ctx.heldBack(shard).replace(/^held/, "it is held")}`;
+  if (recent.get(shardId)?.hot === true) return "a shard was moved a short time ago";
+  const facts = settled(ctx, shard);
+  const victim = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
+  if (facts === undefined || victim === undefined)
+    return "a shard is not at full strength, or has only a witness there";
+  const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
+  if (free.length === 0) return "the limit of concurrent moves is reached";
+  const host = free.find((to) => mayGo(ctx, facts, victim, to));
+  if (host === undefined) return NO_PLACE;
+  return startMove(ctx, facts, { victim, host, why: `its ${resource.name} is nearly full` });
+}
