@@ -17,6 +17,8 @@ const COOL = "cool.";
 const SICK = "sick.";
 /** From this size on, copying a shard takes longer than the membership changes of its repair. */
 const LARGE_BYTES = 4 * 1024 * 1024;
+/** A repair waits at least this long for a busy host, even with a short `downAfter`. */
+const BUSY_WAIT_MS_MIN = 60_000;
 
 export class PlanContext {
   readonly view: PlanView;
@@ -30,6 +32,8 @@ export class PlanContext {
   readonly #planned = new Map<HostId, number>();
   /** Number of open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
+  /** The sum of their ids, which changes whenever one of them begins or ends. */
+  readonly #incomingIds = new Map<HostId, number>();
   /** The incoming repairs that copy a large shard. */
   readonly #incomingLarge = new Map<HostId, number>();
   readonly #changing = new Set<ShardId>();
@@ -57,6 +61,8 @@ export class PlanContext {
     this.nowMs = nowMs;
     this.seed = seed;
     for (const operation of view.db.operations.values()) this.#count(operation);
+    // The time of a standstill runs even while no repair waits for the host.
+    for (const hostId of this.#incoming.keys()) this.finishesNoCopies(hostId);
     for (const [key, atMs] of view.memory) {
       if (key.startsWith(COOL) && nowMs - atMs < view.config.coolMs) this.#remembered.set(key, atMs);
       if (key.startsWith(SICK) && nowMs - atMs < view.config.timing.failCoolMaxMs) this.#remembered.set(key, atMs);
@@ -69,6 +75,7 @@ export class PlanContext {
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     const joins = targetOf(operation, "join");
     if (joins !== undefined) bump(this.#incoming, joins.hostId);
+    if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.repairsOpen += 1;
       if (joins !== undefined) this.noteCopy(operation, joins.hostId);
@@ -261,6 +268,12 @@ export class PlanContext {
     return this.#incoming.get(hostId) ?? 0;
   }
 
+  /** True if no copy to the host has begun or ended for so long that a repair stops waiting for the host. */
+  finishesNoCopies(hostId: HostId): boolean {
+    const key = `copies.${hostId}.${this.incoming(hostId)}.${this.#incomingIds.get(hostId)}`;
+    return this.held(key, Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs));
+  }
+
   incomingLarge(hostId: HostId): number {
     return this.#incomingLarge.get(hostId) ?? 0;
   }
@@ -350,8 +363,8 @@ export class PlanContext {
   }
 }
 
-function bump(counts: Map<HostId, number>, hostId: HostId): void {
-  counts.set(hostId, (counts.get(hostId) ?? 0) + 1);
+function bump(counts: Map<HostId, number>, hostId: HostId, by = 1): void {
+  counts.set(hostId, (counts.get(hostId) ?? 0) + by);
 }
 
 function take(counts: Map<HostId, number>, hostId: HostId, max: number): boolean {

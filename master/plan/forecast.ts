@@ -114,7 +114,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   let worse = false;
   let isPlaced = true;
   for (const { role, hostId, replicaId } of moving) {
-    const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
+    const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, isPatient: true };
     const placement = placeReplica(ctx, request);
     // Room that may be missing only delays a drain. It is refused for what an order of this move would be.
     const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });

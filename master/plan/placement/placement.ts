@@ -30,6 +30,8 @@ export interface PlacementRequest {
   readonly slot?: ReaderSlot | undefined;
   /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
   readonly acceptsAbsent?: boolean;
+  /** The shard is at full strength, so it waits for a better spread however long that takes. */
+  readonly isPatient?: boolean;
   /** How far the replica may fill its host. Default: "repair". */
   readonly mark?: Mark | "none";
 }
@@ -73,15 +75,29 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   }
   const best = choose(ctx, request, candidates);
   if (best !== undefined) {
-    const mates = matesOf(ctx, best.host, request.staying);
-    const better = request.limited ? soon.find((host) => matesOf(ctx, host, request.staying) < mates) : undefined;
-    if (better === undefined) return placeOn(best.host);
-    return { reason: `waiting for ${better.hostId}: the others share a machine with a member`, temporary: true };
+    const awaited = soon.find((host) => isWorthWaiting(ctx, request, host, best.host));
+    if (awaited === undefined) return placeOn(best.host);
+    const reason = `waiting for ${awaited.hostId}: the others would spread the members worse`;
+    return { reason, temporary: true, busy: whyNot(ctx, awaited, request) === BUSY };
   }
   const list = [...rejected].map(([reason, count]) => `${count} ${reason}`).sort();
   const reason = `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
   const lacks = (["disk", "heap"] as const).filter((name) => rejected.has(NO_ROOM[name]));
   return { reason, temporary, busy: rejected.has(BUSY), lacks };
+}
+
+/**
+ * Balancing would undo a worse spread only minutes later, and until then one failure could stop the shard. So a host that
+ * is only busy is waited for: by a drain always, and by a repair as long as the host keeps finishing copies.
+ */
+function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
+  const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
+  if (isShunned(ctx, request, busy) || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
+  return request.isPatient === true || !ctx.finishesNoCopies(busy.hostId);
+}
+
+function isShunned(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): boolean {
+  return hostId === avoid || ctx.isSick(hostId);
 }
 
 /**
@@ -209,14 +225,13 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   let best: HostRecord[] = [];
   let bestRank: readonly number[] = [];
   for (const host of candidates) {
-    const spread = spreadCost(ctx, request, host.hostId);
     const rank = [
       Number(!ctx.current.has(host.hostId)),
-      host.hostId === request.avoid || ctx.isSick(host.hostId) ? 1 : 0,
+      Number(isShunned(ctx, request, host)),
       matesOf(ctx, host, request.staying),
+      ...spreadCost(ctx, request, host.hostId),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
-      ...spread,
       matesOf(ctx, host, request.taken),
       Number(ctx.room.isLow(host.hostId, request.shardId)),
       Number(ctx.room.lackOf(host.hostId, request.shardId, "balance") !== undefined),

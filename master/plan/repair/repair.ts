@@ -173,7 +173,8 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const staying = stayingHosts(facts, victim);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
     const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying, limited: true };
-    const placement = placeFirst(ctx, facts, { ...request, avoid: failure?.hostId ?? "" });
+    const isPatient = victim?.live === true && victim.trouble === undefined;
+    const placement = placeFirst(ctx, facts, { ...request, isPatient, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (!placement.temporary && victim?.trouble !== undefined) {
       const { action, text } = restartInPlace(ctx, facts, victim);
