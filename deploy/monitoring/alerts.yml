@@ -9,6 +9,34 @@ groups:
         annotations:
           summary: "{{ $value }} shards have no leader or no quorum"
           runbook: "RUNBOOK.md#shards-are-unavailable"
+      - alert: DrumlineShardsRefuseWrites
+        expr: sum(max_over_time(drumline_master_shards_refusing_writes[1m])) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} shards refuse writes, because a disk or a heap is full"
+          runbook: "RUNBOOK.md#room-is-short"
+      - alert: DrumlineRoomShort
+        expr: sum(drumline_master_room_short) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Disks or heaps have no room to repair the loss of one machine"
+          runbook: "RUNBOOK.md#room-is-short"
+      - alert: DrumlineDisksNearlyFull
+        expr: sum(drumline_master_disks_nearly_full) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The disks of {{ $value }} hosts are nearly full"
+          runbook: "RUNBOOK.md#room-is-short"
+      - alert: DrumlineShardsNotSpread
+        expr: sum(drumline_master_shards_not_spread) > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} shards have more voters in one zone or on one machine than necessary"
+          runbook: "RUNBOOK.md#shards-are-not-spread"
       - alert: DrumlineNoMasterLeads
         expr: sum(drumline_master_leading) < 1 or absent(drumline_master_leading)
         for: 2m

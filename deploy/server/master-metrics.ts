@@ -6,11 +6,12 @@
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { type PlanView, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
+import { shardFindings } from "../../master/views/shard-views.js";
 import { splitFigures } from "../../master/views/split-figures.js";
-import { atOnce } from "../../master/views/time-slices.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
+import { atOnce } from "../../shared/env/time-slices.js";
 
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
 
@@ -35,6 +36,17 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
   set("shards_unhealthy", "Shards that are not at strength", plan?.ailingShards ?? 0);
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
+  const found = view && plan && shardFindings({ view, plan });
+  set(
+    "shards_refusing_writes",
+    "Shards that refuse writes, as a disk or a heap is full",
+    found?.shardsRefusingWrites ?? 0,
+  );
+  set(
+    "shards_not_spread",
+    "Shards whose voters share a machine, zone or label without need",
+    found?.shardsNotSpread ?? 0,
+  );
   const room = view && plan && atOnce(roomNotes(view, plan));
   set("disks_nearly_full", "Hosts whose disk is nearly full, or full", room?.disk.nearlyFull ?? 0);
   set(

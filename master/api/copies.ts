@@ -4,6 +4,7 @@
  */
 
 import { invalid } from "../../shared/codec/arguments.js";
+import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
@@ -25,7 +26,6 @@ import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
-import { inSlices, type Sliced } from "../views/time-slices.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";

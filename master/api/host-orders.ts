@@ -6,12 +6,12 @@
 
 import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
+import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type DrainForecast, forecastAbsence, forecastDrain, type PlanView } from "../plan/index.js";
-import { inSlices, type Sliced } from "../views/time-slices.js";
 import { hostsShown } from "../views/views.js";
 import { type Audit, auditText, listed } from "./audit.js";
 

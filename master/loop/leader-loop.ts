@@ -6,6 +6,7 @@
  * carry the (lineage, term) of the leadership under which they were planned.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { inSlices } from "../../shared/env/time-slices.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -22,6 +23,7 @@ import {
   type PlanView,
   planHosts,
   planSliced,
+  SpreadWatch,
 } from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
@@ -49,6 +51,7 @@ export interface LoopOptions {
   readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
   /** See PlanView. Default: never. */
   readonly isBackingUp?: () => boolean;
+  readonly clockStepMs?: () => number;
   readonly config: PlanConfig;
   readonly deploymentId: number;
   /** Maximum time between two cycles. */
@@ -95,6 +98,7 @@ export class LeaderLoop {
   readonly #leaderEvents = new LeaderEvents();
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
+  #spread = new SpreadWatch();
   readonly #intake = new ReportIntake();
   readonly #leaderOrders: LeaderOrders;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
@@ -246,6 +250,7 @@ export class LeaderLoop {
     this.#again ||= recorded > 0 || this.#isFounding();
     this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
     onStep("recorded");
+    await inSlices(env.timers, this.#spread.update(view.db));
     onCycle();
   }
 
@@ -271,6 +276,8 @@ export class LeaderLoop {
       leaderOrders: this.#leaderOrders.open(image),
       givenUp: this.#givenUp,
       planner: this.#planner,
+      crowded: this.#spread.crowded,
+      clockStepMs: this.#options.clockStepMs?.(),
       isBackingUp: this.#options.isBackingUp?.(),
       wallClockMs: env.wallClockMs(),
     };
@@ -282,6 +289,7 @@ export class LeaderLoop {
     this.#plan = undefined;
     this.#memory = new Map();
     this.#dirtyShards.clear();
+    this.#spread = new SpreadWatch();
     this.#intake.clear();
     this.#leaderOrders.clear();
     this.#givenUp.clear();
@@ -354,16 +362,11 @@ export class LeaderLoop {
     const { env, image } = this.#options;
     const startMs = env.now();
     const look = this.#dirtyShards.look(view, image.takeChanged());
-    const slices = planSliced({ ...view, look }, view.detector.effectiveMs, env.random.int(0x7fffffff));
-    for (;;) {
-      const slice = slices.next();
-      if (slice.done === true) {
-        this.#planMs = env.now() - startMs;
-        this.#dirtyShards.settle(slice.value);
-        return slice.value;
-      }
-      await new Promise<void>((resolve) => env.timers.soon(resolve));
-    }
+    const seed = env.random.int(0x7fffffff);
+    const plan = await inSlices(env.timers, planSliced({ ...view, look }, view.detector.effectiveMs, seed));
+    this.#planMs = env.now() - startMs;
+    this.#dirtyShards.settle(plan);
+    return plan;
   }
 
   /**

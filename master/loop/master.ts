@@ -189,6 +189,7 @@ export class Master {
     const ofMasters = {
       promoteMasters: () => this.emptyMasters.advance().then(() => this.spares.advance()),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
+      clockStepMs: () => this.clock.heldMs,
       isBackingUp: () => this.backups.running !== undefined,
     };
     const onStep = options.onStep ?? (() => {});

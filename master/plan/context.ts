@@ -2,6 +2,7 @@
  * State of one planning pass: the view, the memory of earlier passes, and the decisions so far, so that each decision
  * takes the earlier ones into account. Every pass creates a new one.
  */
+import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
 import { CurrentReports, type HostView } from "../detect/index.js";
@@ -48,6 +49,7 @@ export class PlanContext {
   readonly #moving = new Map<HostId, number>();
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
+  #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #retired: RetiredCounts | undefined;
   #leastTolerance: number | undefined;
   repairsOpen = 0;
@@ -132,6 +134,13 @@ export class PlanContext {
     return known;
   }
 
+  /** The lowest value that `key` has had in every pass without interruption. */
+  lowest(key: string, value: number): number {
+    const lowest = Math.min(value, this.view.memory.get(key) ?? value);
+    this.#remembered.set(key, lowest);
+    return lowest;
+  }
+
   /** `key` was true in the last pass. */
   remembers(key: string): boolean {
     return this.view.memory.has(key);
@@ -213,9 +222,17 @@ export class PlanContext {
     return uptimeMs > 0 && uptimeMs < this.view.config.coldMs;
   }
 
-  /** True while the host refuses writes. Its replicas do not take over a leadership then. */
+  /** The current loads of the hosts whose disk or heap is full. */
+  get fullHosts(): ReadonlyMap<HostId, HostLoad> {
+    this.#fullHosts ??= new Map(
+      this.current.all().flatMap(({ hostId, load }) => (load.diskFull || load.heapFull ? [[hostId, load]] : [])),
+    );
+    return this.#fullHosts;
+  }
+
+  /** True while the disk of the host is full. Its replicas do not take over a leadership then. */
   isFull(hostId: HostId): boolean {
-    return this.view.image.report(hostId)?.load.diskFull === true;
+    return this.fullHosts.get(hostId)?.diskFull === true;
   }
 
   /** Reason why an operator holds the shard; empty = it is not held. */

@@ -22,6 +22,8 @@ interface HostSight {
   readonly state: HostState | undefined;
   readonly fresh: boolean;
   readonly dataSetId: DataSetId | undefined;
+  readonly diskFull: boolean | undefined;
+  readonly heapFull: boolean | undefined;
 }
 
 export class DirtyShards {
@@ -77,7 +79,8 @@ export class DirtyShards {
     const { db, detector, image } = view;
     for (const [hostId, seen] of detector.hosts) {
       const { state, fresh, dataSetId } = seen;
-      const now: HostSight = { record: db.hosts.get(hostId), state, fresh, dataSetId };
+      const { diskFull, heapFull } = image.report(hostId)?.load ?? {};
+      const now: HostSight = { record: db.hosts.get(hostId), state, fresh, dataSetId, diskFull, heapFull };
       const was = this.#hosts.get(hostId);
       if (was !== undefined && isSame(was, now)) continue;
       this.#hosts.set(hostId, now);
@@ -97,7 +100,8 @@ function isMany(count: number, { shards }: MasterView): boolean {
 
 function isSame(a: HostSight, b: HostSight): boolean {
   const isSameState = a.state === b.state || (isAtWork(a.state) && isAtWork(b.state));
-  return a.record === b.record && isSameState && a.fresh === b.fresh && a.dataSetId === b.dataSetId;
+  const isSameRoom = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
+  return a.record === b.record && isSameState && isSameRoom && a.fresh === b.fresh && a.dataSetId === b.dataSetId;
 }
 
 /** These states differ only in which replicas and leaders the host may get, and a settled shard assigns none. */

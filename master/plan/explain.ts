@@ -2,12 +2,19 @@
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { retirementOf } from "../db/index.js";
 import { PlanContext } from "./context.js";
+import { isUnreached } from "./repair/lagging.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 
 /** Hosts that should not lead because they are slow, with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
+}
+
+/** Hosts that report, and whose voters have lately not got the entries of their leaders. */
+export function explainUnreached(view: PlanView): HostId[] {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  return ctx.hosts.map(({ hostId }) => hostId).filter((hostId) => isUnreached(ctx, hostId));
 }
 
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
@@ -29,6 +36,7 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
       `leader ${leader}; membership ${configChangeIndex}, lineage ${lineage}; quorum ${quorum}, margin ${margin}`,
       `the leader is ${verdict.leader}, and the quorum is ${verdict.quorum}`,
     );
+    if (verdict.crowdedLabel !== "") lines.push(`not spread: too many voters have the same ${verdict.crowdedLabel}`);
     for (const m of facts.members) {
       const words = [
         m.condition,

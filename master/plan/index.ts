@@ -6,7 +6,7 @@ import type { PlanView } from "./types.js";
 
 export { type Thrash, thrashOf } from "./balance/balance-thrash.js";
 export { DirtyShards } from "./dirty-shards.js";
-export { explainShard, explainSlowHosts } from "./explain.js";
+export { explainShard, explainSlowHosts, explainUnreached } from "./explain.js";
 export {
   type ChangeForecast,
   type DrainForecast,
@@ -18,6 +18,7 @@ export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
 export { roomWarning } from "./placement/resources.js";
+export { SpreadWatch } from "./placement/spread.js";
 export { plan, planHosts, planSliced } from "./plan.js";
 export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";
 export { judge, type StateAnswer, type Verdict } from "./repair/state-verdict.js";

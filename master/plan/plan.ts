@@ -9,6 +9,7 @@
  * balance. Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
+import { atOnce } from "../../shared/env/time-slices.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import {
@@ -40,11 +41,7 @@ const WISHES_PER_SLICE = 4;
 const CONFIRM_BATCH = 64;
 
 export function plan(view: PlanView, nowMs: number, seed: number): Plan {
-  const slices = planSliced(view, nowMs, seed);
-  for (;;) {
-    const slice = slices.next();
-    if (slice.done === true) return slice.value;
-  }
+  return atOnce(planSliced(view, nowMs, seed));
 }
 
 /** The part of a plan that records what hosts report about themselves. It looks at no shard. */

@@ -36,10 +36,10 @@ interface Around {
   readonly leader: LeaderClaim;
 }
 
-/** True if the replica runs on its host and original data set, its leader hears from it, and it is caught up. */
+/** True if the replica runs on its original data set and a host with room, is heard by its leader, and is caught up. */
 function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: HostId): boolean {
   const dataSetId = ctx.steadyDataSet(hostId);
-  if (dataSetId === undefined) return false;
+  if (dataSetId === undefined || ctx.fullHosts.has(hostId)) return false;
   const startedOn = shard.dataSets.get(replicaId);
   if (startedOn !== undefined && startedOn !== dataSetId) return false;
   const here = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);

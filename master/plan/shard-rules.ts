@@ -10,6 +10,7 @@ import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
 import { filterText, fits, labelOf } from "./placement/placement-rules.js";
+import { lagText, noteUnreached } from "./repair/lagging.js";
 import { nothing, type Outcome, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
 import { quarantineStops } from "./repair/quarantine.js";
@@ -84,7 +85,9 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = troubleLines(facts);
   const waits = [...stalls, graceText(ctx, facts), step.waiting, ...rest.flatMap((r) => r.waiting)];
-  waits.push(troubles(facts), unkept(ctx, facts));
+  const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
+  waits.push(refusal && `it refuses writes: ${refusal}`, lag, troubles(facts), unkept(ctx, facts));
+  if (facts !== undefined) noteUnreached(ctx, facts);
   const health = healthOf(facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
@@ -94,6 +97,8 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
     doing: doing.join("; "),
     waiting: waits.filter((t) => t !== "").join("; "),
     troubles: stalls,
+    refusal,
+    lag,
   };
   return {
     shard,

@@ -108,6 +108,10 @@ export interface PlanView {
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerAnswer | undefined;
+  /** See `SpreadWatch.crowded`. Default: none. */
+  readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
+  /** The step of the hosts' clocks that the time of objects has not followed yet. Default 0. */
+  readonly clockStepMs?: number | undefined;
   /** This master is making a backup, which excludes splits. Default false. */
   readonly isBackingUp?: boolean | undefined;
   /** Used for timestamps that people read, and for the end of maintenance. */
@@ -157,6 +161,10 @@ export interface ShardStatus {
   readonly waiting: string;
   /** One line for each replica that is stalled, slow or stuck. They are part of `waiting`, too. */
   readonly troubles?: readonly string[];
+  /** See `ShardVerdict.refusal`. It is part of `waiting`, too. */
+  readonly refusal?: string;
+  /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waiting`, too. */
+  readonly lag?: string;
   /** It needs another replica, and the hosts that may take one lack these. */
   readonly lacks?: readonly ResourceName[];
 }

@@ -1,6 +1,6 @@
 /**
- * The one verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost
- * (docs/internals/masters.md has the table).
+ * The one verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost, whether it takes writes,
+ * and whether its voters are spread (docs/internals/masters.md has the table).
  *
  * "Presumed" tells a gap in the reports from a failure. When a NATS server ends, hosts and masters reconnect at different
  * moments, and for a few seconds reports are missing while every shard serves. A cut link can keep reports away for long.
@@ -16,6 +16,7 @@ import type { Role } from "../../shared/types/membership.js";
 import type { ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
+import { obeysHeap } from "./placement/resources.js";
 
 export type MemberCondition =
   /** The member runs, and its leader hears from it. */
@@ -52,6 +53,10 @@ export interface ShardVerdict {
   readonly awaitedHostId: HostId | undefined;
   /** Confirmed: the members that current reports show as running or restartable are a quorum. */
   readonly quorum: Certainty;
+  /** Why the shard refuses writes for lack of room; empty = it does not, or has no confirmed leader. */
+  readonly refusal: string;
+  /** The label of which more voters have the same value than necessary; empty = they are spread. */
+  readonly crowdedLabel: string;
 }
 
 interface Member {
@@ -80,7 +85,22 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
     leader: leader !== undefined ? "confirmed" : isPresumed ? "presumed" : "lost",
     awaitedHostId,
     quorum: quorumOf(ctx, evidence, isLed),
+    refusal: ctx.fullHosts.size === 0 ? "" : refusalOf(ctx, evidence),
+    crowdedLabel: ctx.view.crowded?.get(shard.shardId) ?? "",
   };
+}
+
+/** One full heap stops a shard, because every member has to hold what it accepts. Disks only need a leader and a quorum. */
+function refusalOf({ fullHosts }: PlanContext, { leader, members, quorum }: Evidence): string {
+  if (leader === undefined || leader.info.split?.phase === "retired") return "";
+  const heap = members.find(({ hostId, role }) => role !== "witness" && fullHosts.get(hostId)?.heapFull === true);
+  if (heap !== undefined && obeysHeap(leader.info)) return `the heap of host ${heap.hostId} is full`;
+  if (fullHosts.get(leader.hostId)?.diskFull === true) return `the disk of its leader's host ${leader.hostId} is full`;
+  const voting = members.filter((member) => member.role !== "nonVoting" && mayVote(member));
+  const full = voting.filter(({ hostId }) => fullHosts.get(hostId)?.diskFull === true).map(({ hostId }) => hostId);
+  return full.length > 0 && voting.length - full.length < quorum
+    ? `its quorum needs the full disk of host ${full[0]}`
+    : "";
 }
 
 /** True if the shard has a confirmed or a presumed leader. It costs less than the whole verdict. */

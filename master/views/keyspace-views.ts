@@ -4,6 +4,7 @@
  */
 
 import { spanText } from "../../shared/codec/duration.js";
+import type { Sliced } from "../../shared/env/time-slices.js";
 import {
   AHEAD_RATE,
   addRuns,
@@ -17,9 +18,8 @@ import {
   SHARD_BUDGETS,
 } from "../../shared/types/object-reports.js";
 import type { KeyspaceRecord } from "../db/index.js";
-import { CurrentReports } from "../detect/index.js";
+import { CurrentReports, STEP_WAIT_MS } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { Sliced } from "./time-slices.js";
 
 /** Shorter waits are usual while a shard elects a leader. */
 const NOTABLE_WAIT_MS = 30_000;
@@ -52,7 +52,7 @@ export function* keyspaceFigures(view: PlanView): Sliced<KeyspaceFigures[]> {
   }
   const all: KeyspaceFigures[] = [];
   for (const record of [...view.db.keyspaces.values()])
-    all.push(yield* figuresOf(record, reports.get(record.name) ?? []));
+    all.push(yield* figuresOf(record, reports.get(record.name) ?? [], view.clockStepMs ?? 0));
   return all.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
@@ -75,7 +75,11 @@ export function budgetText({ budget }: KeyspaceReport): string {
   return Object.entries(SHARD_BUDGETS).find(([name]) => name === budget)?.[1] ?? budget;
 }
 
-function* figuresOf(record: KeyspaceRecord, reports: readonly KeyspaceReport[]): Sliced<KeyspaceFigures> {
+function* figuresOf(
+  record: KeyspaceRecord,
+  reports: readonly KeyspaceReport[],
+  clockStepMs: number,
+): Sliced<KeyspaceFigures> {
   const failing = new Map<string, MethodName & FailingCounts>();
   const methods = new Map<string, MethodFigures>();
   for (const report of reports) {
@@ -114,10 +118,10 @@ function* figuresOf(record: KeyspaceRecord, reports: readonly KeyspaceReport[]):
     slowest: reports.toSorted((a, b) => b.waitingMs - a.waitingMs)[0],
     fullest: reports.toSorted((a, b) => b.budgetPercent - a.budgetPercent)[0],
   };
-  return { ...figures, problems: [...problemsOf(figures)] };
+  return { ...figures, problems: [...problemsOf(figures, clockStepMs)] };
 }
 
-function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<string> {
+function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: number): Iterable<string> {
   const { failing, failingMethods, methods, slowest, fullest } = figures;
   if (failing > 0) {
     const stopped = sumOf(failingMethods, (row) => row.stopped);
@@ -144,14 +148,23 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
     yield `tasks of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
   }
   const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
-  if (ahead !== undefined) {
-    const what = `the time of shard ${ahead.shardId} is ${spanText(ahead.ms)} ahead of the hosts`;
-    const wait = `wait about ${spanText(ahead.ms / (1 - AHEAD_RATE))} until they have caught up`;
-    yield `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
-  }
+  if (ahead !== undefined) yield aheadText(ahead, clockStepMs);
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
     yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;
   }
+}
+
+/** A step forward that the masters hold back ends that much of the lead at once, when they follow it. */
+export function aheadText(
+  { shardId, ms }: { readonly shardId: number; readonly ms: number },
+  clockStepMs: number,
+): string {
+  const what = `the time of shard ${shardId} is ${spanText(ms)} ahead of the hosts`;
+  const leftMs = ms - Math.max(0, clockStepMs);
+  if (clockStepMs > 0 && leftMs / (1 - AHEAD_RATE) <= STEP_WAIT_MS)
+    return `${what}: their clocks have stepped forward, and objects follow within ${spanText(STEP_WAIT_MS)}`;
+  const wait = `wait about ${spanText(leftMs / (1 - AHEAD_RATE))} until they have caught up`;
+  return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 
 /** The sums of all hosts, the highest first. */

@@ -1,5 +1,6 @@
 /** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
 
+import type { Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
 import { NONE } from "../../shared/lazy-list.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
@@ -9,7 +10,6 @@ import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { explainShard, type Plan, type PlanView, type ShardHealth, type ShardStatus } from "../plan/index.js";
 import type { Leading } from "./leading.js";
-import type { Sliced } from "./time-slices.js";
 
 /** The states in proto/shards.proto. */
 export type ShardState = "healthy" | "creating" | "degraded" | "unavailable" | "tombstoned";
@@ -55,8 +55,8 @@ export function shardList({ view, plan }: Leading, filter: ShardFilter) {
   for (; shardId <= last && shards.length < SHARDS_PER_PAGE; shardId++) {
     const shard = db.shards.get(shardId);
     if (shard === undefined || (filter.hostId !== "" && !isOn(shard, filter.hostId))) continue;
-    const { state, reason } = stateOf(view, shard, plannedOf(plan, shardId));
-    if (!filter.unhealthyOnly || state !== "healthy") shards.push(shardOf(view, shard, { state, reason }));
+    const text = stateOf(view, shard, plannedOf(plan, shardId));
+    if (!filter.unhealthyOnly || text.state !== "healthy") shards.push(shardOf(view, shard, text));
   }
   const nextShardId = name === "" && shardId < db.nextShardId ? shardId - 1 : 0;
   return { shards, revision: db.revision, nextShardId };
@@ -84,10 +84,8 @@ function plannedOf({ shards }: Plan, shardId: ShardId): ShardStatus | undefined 
 export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
-  const status = plannedOf(plan, shardId);
-  const { state } = stateOf(view, shard, status);
   const reason = explainShard(view, view.detector.effectiveMs, shardId).join("\n");
-  return shardOf(view, shard, { state, reason });
+  return shardOf(view, shard, { ...stateOf(view, shard, plannedOf(plan, shardId)), reason });
 }
 
 const RECORDS_PER_SLICE = 2_048;
@@ -119,24 +117,47 @@ export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): numb
   return db.shards.size - db.tombstones - resting.length;
 }
 
-const STALLS_NAMED_MAX = 10;
+const NAMED_MAX = 10;
 
-/** Names the first replicas that are stalled, slow or stuck, and says how many more there are. */
+/** The first lines, and how many more there are. */
+function firstOf(lines: readonly string[], more: string): string[] {
+  return [
+    ...lines.slice(0, NAMED_MAX),
+    ...(lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} ${more}`] : []),
+  ];
+}
+
+/** Names the replicas that are stalled, slow or stuck. */
 export function stallLines({ shards }: Plan): string[] {
-  const lines: string[] = [];
-  let more = 0;
-  for (const { shardId, troubles } of shards) {
-    for (const line of troubles ?? NONE) {
-      if (lines.length < STALLS_NAMED_MAX) lines.push(`shard ${shardId}: ${line}`);
-      else more += 1;
-    }
-  }
-  return more === 0 ? lines : [...lines, `and ${more} more; see drumline shard list --unhealthy`];
+  const stalled = shards.filter(({ troubles = NONE }) => troubles.length > 0);
+  const lines = stalled.flatMap(({ shardId, troubles = NONE }) => troubles.map((line) => `shard ${shardId}: ${line}`));
+  return firstOf(lines, "more; see drumline shard list --unhealthy");
+}
+
+/** What the states of shards do not say: which refuse writes, are not spread, or have a copy that does not end. */
+export function shardFindings({ view: { crowded = new Map() }, plan: { shards } }: Leading) {
+  const refusing = shards
+    .filter(({ refusal }) => refusal)
+    .map((s) => `shard ${s.shardId} refuses writes: ${s.refusal}`);
+  const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
+  const [[shardId, label] = []] = crowded;
+  const which = crowded.size === 1 ? `shard ${shardId} is` : `shard ${shardId} and ${crowded.size - 1} more are`;
+  const spread = `${which} not spread: too many voters have the same ${label}; see drumline plan`;
+  return {
+    shardsRefusingWrites: refusing.length,
+    shardsNotSpread: crowded.size,
+    shardNotes: [
+      ...firstOf(refusing, "more shards refuse writes; see drumline shard list"),
+      ...firstOf(lagging, "more; see drumline op list"),
+      ...(crowded.size > 0 ? [spread] : []),
+    ],
+  };
 }
 
 interface StateText {
   readonly state: ShardState;
   readonly reason: string;
+  readonly refusal?: string | undefined;
 }
 
 /**
@@ -146,13 +167,18 @@ interface StateText {
 export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   const { state, reason } = stateOfMembers(shard, status);
   const children = splitInto(view, shard.shardId);
-  if (children.length === 0) return { state, reason };
-  const isLost = status?.health === "quorumLost";
+  const label = view.crowded?.get(shard.shardId);
+  const isLost = children.length > 0 && status?.health === "quorumLost";
   const wayOut = isLost
     ? `it has no objects, so if its hosts are lost, run drumline shard delete ${shard.shardId}`
     : "";
-  const parts = [`retired: split into shards ${children.join(" and ")}`, reason, wayOut];
-  return { state, reason: parts.filter((text) => text !== "").join("; ") };
+  const parts = [
+    children.length > 0 && `retired: split into shards ${children.join(" and ")}`,
+    reason,
+    wayOut,
+    label && `not spread: too many voters have the same ${label}`,
+  ];
+  return { state, reason: parts.filter(Boolean).join("; "), refusal: status?.refusal };
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
@@ -189,7 +215,7 @@ const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
   inconsistent: "inconsistent",
 };
 
-export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: StateText) {
+export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, refusal = "" }: StateText) {
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
   const claim = current.leaderOf(shardId);
@@ -225,6 +251,8 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
     operationId,
     revision: shard.specRevision,
     splitInto: splitInto(view, shardId),
+    writeRefusal: refusal,
+    crowdedLabel: view.crowded?.get(shardId) ?? "",
     ...(load === undefined ? {} : { load }),
   };
 }
@@ -242,7 +270,8 @@ export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined 
 function faultOf(view: PlanView, hostId: HostId, fault: string | undefined): string {
   const host = view.detector.hosts.get(hostId);
   if (host === undefined) return "its host has never reported";
-  if (!host.fresh) return `its host is ${host.state}${host.reason === "" ? "" : `: ${host.reason}`}`;
+  if (!new CurrentReports(view).has(hostId))
+    return `its host is ${host.state}${host.reason === "" ? "" : `: ${host.reason}`}`;
   return fault === undefined ? "its host does not run it" : fault;
 }
 

@@ -5,10 +5,11 @@
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import type { Mode } from "../detect/index.js";
+import { CurrentReports, type Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
   explainSlowHosts,
+  explainUnreached,
   levelLines,
   levelNote,
   type Plan,
@@ -18,9 +19,9 @@ import {
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
-import { networkNotes } from "./network-notes.js";
+import { networkNotes, unreachedNotes } from "./network-notes.js";
 import { protectionOf } from "./protection.js";
-import { liveShardCount, type ShardCounts, stallLines } from "./shard-views.js";
+import { liveShardCount, type ShardCounts, shardFindings, stallLines } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
@@ -62,10 +63,16 @@ export function statusOf(master: Master, version: string, { leading, counts, roo
     shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
+    // Without its connection to the bus, a leader looks at no shard.
+    shardsUnknown: leading?.plan.open === undefined,
+    ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     heapNotes: room?.heap.lines ?? [],
     diskNotes: room?.disk.lines ?? [],
-    networkNotes: networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
+    networkNotes: [
+      ...networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
+      ...unreachedNotes(leading === undefined ? [] : explainUnreached(leading.view)),
+    ],
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
     featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),
@@ -154,13 +161,14 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
   const seen = view.detector.hosts.get(hostId);
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.image.report(hostId) ?? NOT_HEARD;
   const members = view.db.placedCounts.get(hostId) ?? 0;
-  const load = reported === undefined || seen?.fresh === true ? reported : silentLoad(reported, members);
+  const isCurrent = new CurrentReports(view).has(hostId);
+  const load = reported === undefined || isCurrent ? reported : silentLoad(reported, members);
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const reasons = [
     seen?.reason ?? "no report since this master began listening",
     note,
     roomWarning("disk", load),
-    seen?.fresh === true ? roomWarning("heap", load) : "",
+    isCurrent ? roomWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     record.admitted || record.removed ? "" : "not admitted",

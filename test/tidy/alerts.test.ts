@@ -69,6 +69,29 @@ test("a heap that stays nearly full makes a ticket, and one that keeps refusing 
   ),
 );
 
+test("lasting lack of room or spread makes a ticket, and shards that keep refusing writes page", { skip }, () =>
+  checkAlerts(
+    [
+      { at: "16m", series: { drumline_master_room_short: "1x70" }, firing: [ticket("DrumlineRoomShort")] },
+      { at: "16m", series: { drumline_master_disks_nearly_full: "2x70" }, firing: [ticket("DrumlineDisksNearlyFull")] },
+      {
+        at: "61m",
+        series: { drumline_master_shards_not_spread: "3x250" },
+        firing: [ticket("DrumlineShardsNotSpread")],
+      },
+      // Balancing spreads the shards some minutes after a zone has returned.
+      { at: "61m", series: { drumline_master_shards_not_spread: "3x60 0x190" }, firing: [] },
+      {
+        at: "3m",
+        series: { drumline_master_shards_refusing_writes: "1 0 ".repeat(8).trim() },
+        firing: ['{alertname="DrumlineShardsRefuseWrites",severity="page"}'],
+      },
+      { at: "3m", series: { drumline_master_shards_refusing_writes: "1 0x20" }, firing: [] },
+    ],
+    "Drumline(Room|Disks|ShardsNot|ShardsRefuse).*",
+  ),
+);
+
 test("a shard that stays too large for auto makes a ticket", { skip }, () =>
   checkAlerts(
     [

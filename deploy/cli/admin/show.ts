@@ -16,16 +16,18 @@ import { given } from "../common/words.js";
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
   const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
-  const { stalledReplicas = [], heapNotes = [], diskNotes = [], networkNotes = [] } = status;
+  const { stalledReplicas = [], heapNotes = [], diskNotes = [], networkNotes = [], shardNotes = [] } = status;
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
-    output.object({ ...rest, ...counts, ...levels, ...details, heapNotes, diskNotes, networkNotes, masters });
+    const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown");
+    const notes = { shardNotes, heapNotes, diskNotes, networkNotes };
+    output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, masters });
     return;
   }
-  await output.learnNames([status.reason, stalledReplicas, heapNotes, diskNotes, networkNotes]);
+  await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   const why = reason === "" ? "" : `: ${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
@@ -42,8 +44,11 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
   // Only the leader knows their state. If another master answers, no leader could be asked.
-  output.line(`shards     ${shards}: ${mode === "following" ? "their state is known to a leader only" : known}`);
-  for (const line of stalledReplicas) output.line(`           ${output.paint("yellow", output.named(line))}`);
+  const unknown =
+    mode === "following" ? "their state is known to a leader only" : "their state is not known without NATS";
+  output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);
+  for (const line of [...stalledReplicas, ...shardNotes])
+    output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const note of diskNotes) output.line(`disks      ${output.paint("yellow", output.named(note))}`);
   for (const note of heapNotes) output.line(`memory     ${output.paint("yellow", output.named(note))}`);
   for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);

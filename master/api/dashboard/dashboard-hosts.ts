@@ -1,8 +1,9 @@
 /** Dashboard queries about hosts: the cells of the map, pages of rows, and single hosts. */
+
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
-import type { Sliced } from "../../views/time-slices.js";
 import { hostsShown } from "../../views/views.js";
 import { wholeNumber } from "./query-params.js";
 

@@ -3,6 +3,8 @@
  *
  * Invariant: it has no state, arguments or error text, because reports have none; and keys only of hosts that allow it.
  */
+
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
 import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import { growthOf } from "../../db/index.js";
@@ -18,7 +20,6 @@ import {
 } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { stateOfShard } from "../../views/shard-views.js";
-import type { Sliced } from "../../views/time-slices.js";
 
 const KEYSPACES_MAX = 200;
 const ROWS_MAX = 200;

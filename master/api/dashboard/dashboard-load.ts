@@ -1,8 +1,9 @@
 /** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
+
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type LoadCurves, writeWeight } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
-import type { Sliced } from "../../views/time-slices.js";
 
 const HOSTS_MAX = 24;
 const HOSTS_PER_SLICE = 64;

@@ -2,14 +2,14 @@
 
 import { pick } from "../../../shared/codec/pick.js";
 import type { Env } from "../../../shared/env/env.js";
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { roomNotes } from "../../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
-import { shardCounts, stallLines, stateOf } from "../../views/shard-views.js";
-import type { Sliced } from "../../views/time-slices.js";
+import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
 import { eventList, hostCounts, modeOf } from "../../views/views.js";
 import { hostCells } from "./dashboard-hosts.js";
 import { openOperations } from "./dashboard-operations.js";
@@ -67,6 +67,7 @@ export function* overview(looking: Looking): Sliced<object> {
     certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
+    ...shardFindings(looking),
     heapNotes: room.heap.lines,
     diskNotes: room.disk.lines,
     shardCounts: counts,

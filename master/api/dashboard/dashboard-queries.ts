@@ -14,9 +14,10 @@
  *   operations                                 open and recently finished operations
  *   events                                     the latest events
  */
+
+import { inSlices, type Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
 import type { PlanView } from "../../plan/index.js";
-import { inSlices, type Sliced } from "../../views/time-slices.js";
 import { eventList } from "../../views/views.js";
 import { hostLook, hostPage } from "./dashboard-hosts.js";
 import { keyspaceLook } from "./dashboard-keyspaces.js";

@@ -2,6 +2,8 @@
  * Dashboard queries about shards: pages of rows, and single shards. A query visits each of up to 300,000 shards at most
  * once, in slices.
  */
+
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -10,7 +12,6 @@ import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { Leading } from "../../views/leading.js";
 import { planShown } from "../../views/plan-view.js";
 import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
-import type { Sliced } from "../../views/time-slices.js";
 import { operationsOfShard } from "./dashboard-operations.js";
 import { wholeNumber } from "./query-params.js";
 
@@ -85,8 +86,8 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
   const shards = first.ids.flatMap((shardId) => {
     const shard = view.db.shards.get(shardId);
     if (shard === undefined) return [];
-    const { state, reason } = stateOf(view, shard, statuses.get(shardId));
-    return [shardOf(view, shard, { state, reason: reason.slice(0, REASON_LENGTH_MAX) })];
+    const text = stateOf(view, shard, statuses.get(shardId));
+    return [shardOf(view, shard, { ...text, reason: text.reason.slice(0, REASON_LENGTH_MAX) })];
   });
   return { shards, found, before, limit: wanted.limit };
 }

@@ -1,7 +1,7 @@
 /** Validates the answer of a planner module. One invalid placement means a bug, so the whole answer is refused. */
 import type { ManagedShard, PlannerInput } from "../../../shared/client/masters/index.js";
+import type { Sliced } from "../../../shared/env/time-slices.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
-import type { Sliced } from "../../views/time-slices.js";
 
 const ITEMS_PER_SLICE = 256;
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;

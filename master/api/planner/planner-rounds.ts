@@ -14,13 +14,13 @@ import {
 } from "../../../shared/client/masters/index.js";
 import { durationText } from "../../../shared/codec/duration.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
+import { inSlices, type Sliced } from "../../../shared/env/time-slices.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
 import type { Leading } from "../../views/leading.js";
 import { shardOf, stateOfShard } from "../../views/shard-views.js";
-import { inSlices, type Sliced } from "../../views/time-slices.js";
 import { hostList } from "../../views/views.js";
 import { checkAnswer } from "./check-answer.js";
 

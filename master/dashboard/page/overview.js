@@ -38,6 +38,7 @@ export const overviewPage = {
       ),
       objectProblems(answer.troubledKeyspaces ?? [], names),
       noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
+      noteList("Shards that need attention", answer.shardNotes ?? [], names),
       noteList("Disks", answer.diskNotes ?? [], names),
       noteList("Memory", answer.heapNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),
@@ -63,7 +64,7 @@ export const overviewPage = {
 };
 
 /** A summary of the deployment in one sentence. */
-function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeyspaces = [] }) {
+function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeyspaces = [], ...found }) {
   const { healthy, creating, degraded, unavailable } = shardCounts;
   const all = healthy + creating + degraded + unavailable;
   const away = Object.entries(hostCounts).filter(([state]) => levelOf(state) === "bad" || levelOf(state) === "warn");
@@ -76,12 +77,20 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeysp
   const more = h("p", {}, [hosts, doing, rate, reason].filter(Boolean).join(" "));
   if (unavailable > 0)
     return { level: "bad", text: `${plural(unavailable, "shard")} of ${number(all)} cannot serve`, more };
+  if (found.shardsRefusingWrites > 0)
+    return {
+      level: "bad",
+      text: `${plural(found.shardsRefusingWrites, "shard")} of ${number(all)} cannot take writes`,
+      more,
+    };
   if (head.mode === "observeOnly") return { level: "bad", text: "The masters only observe", more };
   if (degraded > 0)
     return { level: "warn", text: `${plural(degraded, "shard")} of ${number(all)} below strength`, more };
   if (creating > 0) return { level: "busy", text: `${plural(creating, "shard")} being created`, more };
   if (all === 0) return { level: "idle", text: "There are no shards yet", more };
   const text = `All ${plural(all, "shard")} at strength`;
+  if (found.shardsNotSpread > 0)
+    return { level: "warn", text: `${text}, but ${number(found.shardsNotSpread)} not spread`, more };
   if (troubledKeyspaces.length > 0) return { level: "warn", text: `${text}, but objects need attention`, more };
   return { level: awayCount > 0 || head.mode !== "running" ? "warn" : "ok", text, more };
 }

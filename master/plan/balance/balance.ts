@@ -41,7 +41,8 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   const why = whyNotCalm(ctx, busy);
   if (why !== undefined) {
     const uneven = spreadOf(hosts.map((h) => ctx.weightOf(h.hostId)));
-    return uneven > toleranceOf(ctx, hosts) ? { actions: [], notDone: [{ shardId: 0, text: why }] } : NOTHING;
+    const isWanted = uneven > toleranceOf(ctx, hosts) || (ctx.view.crowded?.size ?? 0) > 0;
+    return isWanted ? { actions: [], notDone: [{ shardId: 0, text: why }] } : NOTHING;
   }
   // Reports change slowly, and checking all shards in every pass would cost too much.
   if (ctx.cooling("balance", Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs))) {

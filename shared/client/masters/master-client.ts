@@ -119,6 +119,7 @@ export class MasterClient {
     return {
       ...pick(status, "deploymentId", "leaderId", "mode", "reason", "hosts", "shards", "shardsDegraded"),
       ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel"),
+      ...pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown"),
       masters: status.masters.map((m) => pick(m, "replicaId", "apiAddress", "isLeader", "reachable", "version")),
     };
   }

@@ -59,7 +59,9 @@ export class DetailedMasterCalls {
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
-      diskNotes: s.diskNotes,
+      ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
+      // Masters before 0.6 say so only by their mode.
+      shardsUnknown: s.shardsUnknown || s.mode === "following",
       networkNotes: s.networkNotes,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
       spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),

@@ -154,6 +154,12 @@ export interface MastersStatus {
   readonly shards: number;
   readonly shardsDegraded: number;
   readonly shardsUnavailable: number;
+  /** Shards that refuse writes because a disk or a heap is full. They may be healthy otherwise. */
+  readonly shardsRefusingWrites?: number;
+  /** Shards of which more voters share a machine, a zone or a label of a `vary` rule than necessary. */
+  readonly shardsNotSpread?: number;
+  /** True if no leading master could be asked, or it is cut off from NATS. The four numbers above are then 0. */
+  readonly shardsUnknown?: boolean;
   readonly operationsOpen: number;
   readonly featureLevel: number;
   readonly masters: readonly {
@@ -263,9 +269,11 @@ export interface DetailedStatus extends MastersStatus {
   readonly stalledReplicas?: readonly string[];
   /** Lines about heaps that are nearly full, or have no room for a repair. */
   readonly heapNotes?: readonly string[];
+  /** Lines that name shards that refuse writes or are not spread, and new members that cannot catch up. */
+  readonly shardNotes?: readonly string[];
   /** Lines about disks that are nearly full, or have no room for a repair. */
   readonly diskNotes?: readonly string[];
-  /** Lines about round trips between hosts that are too long for the settings. */
+  /** Lines about round trips between hosts that are too long for the settings, and hosts that leaders do not reach. */
   readonly networkNotes?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */
   readonly controlSignatures: string;

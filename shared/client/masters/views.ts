@@ -63,6 +63,10 @@ export interface ManagedShard {
   readonly replicas: readonly ManagedReplica[];
   /** Set for a retired shard: the two shards that it was split into. It has no objects, and forwards calls. */
   readonly splitInto?: readonly number[];
+  /** Set while the shard refuses writes because a disk or a heap is full: which one. */
+  readonly writeRefusal?: string;
+  /** Set if more of its voters have the same value of a label than necessary: that label, such as "zone". */
+  readonly crowdedLabel?: string;
 }
 
 /** A keyspace, as the masters see it. */
@@ -103,7 +107,10 @@ export interface ManagedKeyspace {
 /** A NodeHost, as the masters see it. */
 export interface ManagedHost {
   readonly hostId: string;
-  /** "up", "suspect", "disconnected", "down", "stopping" or "removed". */
+  /**
+   * "up", "restarted", "unknown", "suspect", "disconnected", "down", "failing", "isolated", "wiped", "refused", "cloned",
+   * "stopping", "maintenance" or "removed".
+   */
   readonly state: string;
   /** State that an operator has requested: "none", "maintenance", "draining" or "removed". */
   readonly wanted: string;
@@ -220,6 +227,8 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       copyLeftMs: copyLeftMs(copyFromWire(r.copy)),
     })),
     ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
+    ...(s.writeRefusal ? { writeRefusal: s.writeRefusal } : {}),
+    ...(s.crowdedLabel ? { crowdedLabel: s.crowdedLabel } : {}),
   };
 }
 

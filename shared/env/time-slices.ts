@@ -1,5 +1,5 @@
-/** Runs expensive queries in slices, so that they do not block the planner. */
-import type { Env } from "../../shared/env/env.js";
+/** Runs expensive computations in slices, so that they do not block the event loop. */
+import type { Env } from "./env.js";
 
 /** A computation that returns to the event loop at each `yield`. */
 export type Sliced<T> = Generator<void, T, undefined>;

@@ -1,0 +1,83 @@
+/**
+ * Knows the shards whose voters are not spread as their rules ask: more of them share a machine, a zone or a label of a
+ * `vary` rule than the hosts in use make necessary. That depends on shard 0 alone, so a shard is checked only when its
+ * record or the hosts change, and a quiet shard costs a plan nothing.
+ */
+import type { ShardId } from "../../../shared/types/ids.js";
+import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
+import { fits, labelOf, parseRules } from "./placement-rules.js";
+
+const SHARDS_PER_SLICE = 1_024;
+
+/** A label, and the fewest voters that have to share one of its values. */
+interface Demand {
+  readonly key: string;
+  readonly domainOf: (host: HostRecord) => string;
+  readonly least: number;
+}
+
+export class SpreadWatch {
+  /** By shard, the label of which too many voters have the same value. */
+  readonly crowded = new Map<ShardId, string>();
+  readonly #demands = new Map<string, readonly Demand[]>();
+  #db: MasterView | undefined;
+
+  *update(db: MasterView): Generator<void, void, undefined> {
+    const before = this.#db;
+    this.#db = db;
+    const differs = (hostId: string): boolean =>
+      placeText(before?.hosts.get(hostId)) !== placeText(db.hosts.get(hostId));
+    const isAll = before === undefined || [...changedKeys(before.hosts, db.hosts)].some(differs);
+    if (isAll) this.#demands.clear();
+    let count = 0;
+    for (const shardId of isAll ? idsOf(db) : changedKeys(before.shards, db.shards)) {
+      if (++count % SHARDS_PER_SLICE === 0) yield;
+      const key = this.#crowdedLabel(db, db.shards.get(shardId));
+      if (key === undefined) this.crowded.delete(shardId);
+      else this.crowded.set(shardId, key);
+    }
+  }
+
+  #crowdedLabel(db: MasterView, shard: ShardRecord | undefined): string | undefined {
+    if (shard?.confirmed === undefined || shard.tombstone) return undefined;
+    const { spec, confirmed } = shard;
+    const kind = `${confirmed.voters.size} ${spec.app} ${spec.region} ${spec.placement}`;
+    const demands = this.#demands.get(kind) ?? demandsOf(db, spec, confirmed.voters.size);
+    this.#demands.set(kind, demands);
+    const hosts = [...confirmed.voters.values()].flatMap((hostId) => db.hosts.get(hostId) ?? []);
+    return demands.find(({ domainOf, least }) => Math.max(...sizesOf(hosts.map(domainOf))) > least)?.key;
+  }
+}
+
+function* idsOf({ shards }: MasterView): Generator<ShardId> {
+  for (const { shardId } of shards.values()) yield shardId;
+}
+
+/** All that decides which voters a host may take. */
+function placeText(host: HostRecord | undefined): string {
+  return JSON.stringify(host && [host.labels, host.region, host.apps, host.admitted, host.draining, host.removed]);
+}
+
+/** A `vary` rule has priority over zones, and may make a spread over them impossible. */
+function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Demand[] {
+  const { vary, voters: filters } = parseRules(spec.placement).rules;
+  const able = [...hosts.values()].filter((host) => {
+    const isInUse = host.admitted && !host.draining && !host.removed && host.apps.includes(spec.app);
+    return isInUse && (spec.region === "" || host.region === spec.region) && fits(host, filters);
+  });
+  return ["machine", ...(vary.length === 0 ? ["zone"] : vary.map(({ key }) => key))].map((key, at) => {
+    // For a rule, hosts without the label count as equal.
+    const domainOf = (host: HostRecord): string => labelOf(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
+    const sizes = sizesOf(able.map(domainOf));
+    let least = 1;
+    while (least < voters && sizes.reduce((sum, size) => sum + Math.min(size, least), 0) < voters) least += 1;
+    return { key, domainOf, least };
+  });
+}
+
+/** How often each value occurs. */
+function sizesOf(values: readonly string[]): number[] {
+  const sizes = new Map<string, number>();
+  for (const value of values) sizes.set(value, (sizes.get(value) ?? 0) + 1);
+  return [...sizes.values()];
+}
