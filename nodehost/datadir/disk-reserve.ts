@@ -113,7 +113,7 @@ export class DiskReserve {
     this.#gauge.set(Math.min(usable, keptFree + wholeFile));
     const reserve: ReserveState = !this.#isInUse ? "whole" : freeBytes >= keptFree / 2 ? "inUse" : "low";
     const logRoomBytes = place.walDir === undefined ? roomBytes : await files.freeBytes(place.walDir);
-    onState({ reserve, logRoomBytes: Math.max(0, logRoomBytes) });
+    onState({ reserve, roomBytes: Math.max(0, roomBytes), logRoomBytes: Math.max(0, logRoomBytes) });
     if (this.#isInUse) return LOOK_MS.onReserve;
     return Math.max(LOOK_MS.min, Math.min(LOOK_MS.max, Math.min(roomBytes, logRoomBytes) / FILL_BYTES_PER_MS));
   }

@@ -24,6 +24,7 @@ import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
+import { CopyRoom } from "./disk/copy-room.js";
 import { FullDisk } from "./disk/full-disk.js";
 import { DiskRoom } from "./disk-room.js";
 import { Drain } from "./drain.js";
@@ -67,6 +68,7 @@ export class Engine {
   readonly restarts = new Map<ShardId, Restart>();
   readonly background: Background;
   readonly diskRoom: DiskRoom;
+  readonly copyRoom: CopyRoom;
   readonly heapRoom: HeapRoom;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
@@ -151,6 +153,7 @@ export class Engine {
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
     this.diskRoom = new DiskRoom(this.#ports, this.#replicas);
     const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
+    this.copyRoom = new CopyRoom(giveUp);
     this.heapRoom = new HeapRoom({ ports: this.#ports, replicas: this.#replicas, giveUp });
     this.#fullDisk = new FullDisk({ wal: this.#wal, logger: env.logger, metrics: env.metrics });
     this.#pressure = new LogPressure({
@@ -242,9 +245,9 @@ export class Engine {
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
   }
 
-  /** Frees the heap at once. The masters learn of the fault, and remove the member and its data. */
+  /** Frees the heap, or ends the copy, at once. The masters learn of the fault, and remove the member and its data. */
   async #giveUp({ shardId, replicaId, app }: Replica, error: OpError): Promise<void> {
-    this.#broken.set(shardId, { shardId, replicaId, app, fault: damageText(error) });
+    this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // A state machine that fails to close is stopped all the same.
     await this.stopReplica(shardId, replicaId).catch(() => {});
   }
@@ -410,7 +413,10 @@ export class Engine {
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
     const replica = this.#replicas.get(header.shardId);
     await this.#peers.admitStream(from, header);
-    await takeSnapshot(replica, { from, header, chunks }, this.#ports, this.#receiveRate);
+    await takeSnapshot(replica, { from, header, chunks }, this.#ports, {
+      rate: this.#receiveRate,
+      room: this.copyRoom,
+    });
   }
 
   /** Set if peers or masters refuse this data directory. */

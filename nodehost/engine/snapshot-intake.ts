@@ -9,6 +9,7 @@ import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { RateLimit } from "./common/rate-limit.js";
+import type { CopyRoom } from "./disk/copy-room.js";
 import type { Replica } from "./replica.js";
 
 export interface IncomingSnapshot {
@@ -27,7 +28,7 @@ export async function takeSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
   ports: ReplicaPorts,
-  rate: RateLimit,
+  { rate, room }: { readonly rate: RateLimit; readonly room: CopyRoom },
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;
@@ -36,7 +37,9 @@ export async function takeSnapshot(
   }
   refuseOld(replica, header);
   if (snapshot.index <= replica.raft.commit) return;
-  const watched = watch(rate.paced(chunks), () => refuseOld(replica, header));
+  const watched = watch(room.checked(replica, snapshot.sizeBytes, rate.paced(chunks)), () =>
+    refuseOld(replica, header),
+  );
   const goOnAt = chunks.goOnAt === undefined ? undefined : (at: number): void => chunks.goOnAt?.(at);
   let stored: SnapshotMeta;
   try {

@@ -137,7 +137,10 @@ async function watchDirectory(
     files,
     place,
     isLogFull,
-    onState: (state) => engine.diskRoom.setState(state),
+    onState: (state) => {
+      engine.diskRoom.setState(state);
+      engine.copyRoom.setRoom(state.roomBytes);
+    },
   });
   cleanup.add("reserve of the disk", () => reserve.close());
   await reserve.look();

@@ -19,6 +19,8 @@ export type ReserveState = "whole" | "inUse" | "low";
 
 export interface DiskState {
   readonly reserve: ReserveState;
+  /** Free bytes on the disk of the data directory, without the reserve. */
+  readonly roomBytes: number;
   /** Free bytes on the disk of the log, without the reserve. */
   readonly logRoomBytes: number;
 }

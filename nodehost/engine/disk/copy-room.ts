@@ -1,0 +1,56 @@
+/**
+ * Keeps the copies that masters order from filling the disk. The masters plan with estimates, and hosts may share a disk,
+ * so the receiver checks again with every chunk.
+ *
+ * Invariant: only a replica that has acknowledged nothing is given up. It cannot have been promoted, so no quorum needs it.
+ */
+import { bytesText } from "../../../shared/codec/size-text.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Replica } from "../replica.js";
+
+/** What a copy leaves for the log and for clients, unless the copy itself is smaller. */
+const MARGIN_BYTES = 4 * 1024 * 1024;
+
+export class CopyRoom {
+  readonly #giveUp: (replica: Replica, error: OpError) => void;
+  /** What each copy will still write. A machine on disk writes its state once more when it restores the snapshot. */
+  readonly #owedBytes = new Map<Replica, number>();
+  /** The room at the last look at the disk, without what has arrived since. */
+  #roomBytes = Number.POSITIVE_INFINITY;
+
+  /** `giveUp` stops a replica, and reports it with this error as its fault. */
+  constructor(giveUp: (replica: Replica, error: OpError) => void) {
+    this.#giveUp = giveUp;
+  }
+
+  setRoom(roomBytes: number): void {
+    this.#roomBytes = roomBytes;
+    for (const replica of this.#owedBytes.keys()) {
+      if (!replica.working || replica.rsm.applied > 0) this.#owedBytes.delete(replica);
+    }
+  }
+
+  /** Yields the same chunks, or throws DL_ERR_DISK_FULL before one that does not fit. `sizeBytes` is 0 if unknown. */
+  async *checked(replica: Replica, sizeBytes: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    let receivedBytes = 0;
+    for await (const chunk of chunks) {
+      receivedBytes += chunk.length;
+      this.#roomBytes -= chunk.length;
+      if (replica.config.managed && replica.status().last === 0)
+        this.#check(replica, Math.max(sizeBytes, receivedBytes), receivedBytes);
+      yield chunk;
+    }
+  }
+
+  #check(replica: Replica, sizeBytes: number, receivedBytes: number): void {
+    this.#owedBytes.set(replica, sizeBytes - receivedBytes + (replica.rsm.onDisk ? sizeBytes : 0));
+    let neededBytes = Math.min(MARGIN_BYTES, sizeBytes);
+    for (const bytes of this.#owedBytes.values()) neededBytes += bytes;
+    if (neededBytes <= this.#roomBytes) return;
+    this.#owedBytes.delete(replica);
+    const what = `a copy of shard ${replica.shardId}, of ${bytesText(sizeBytes)} or more, does not fit`;
+    const error = new OpError("DL_ERR_DISK_FULL", `${what}: enlarge the disk, or add a host`);
+    this.#giveUp(replica, error);
+    throw error;
+  }
+}
