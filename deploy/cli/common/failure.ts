@@ -52,12 +52,18 @@ export function failureReportOf(error: unknown, { json, helpCommand, help }: Ask
   return { text, exitCode: EXIT.usage };
 }
 
+const NO_FILES_HINT =
+  "the process has too many open files: look for connections or files that the application leaks, or raise the limit (ulimit -n, LimitNOFILE)";
+
 /** Text for errors after which the process cannot continue. */
 export function fatalText(error: unknown, json = false): string {
-  if (isOpError(error)) return failureText(error, json);
-  const { code, outcome, retryable } = new OpError("DL_ERR_STORAGE_FAILED");
-  const hint = "check the disk, then start it again";
-  return failureText({ code, message: errorText(error), hint, outcome, retryable }, json);
+  const { code, outcome, retryable } = isOpError(error) ? error : new OpError("DL_ERR_STORAGE_FAILED");
+  const message = errorText(error);
+  // The log cannot open its next file then, although nothing is wrong with the disk.
+  const lacksFiles = /\bE[MN]FILE\b|too many open files/i.test(message);
+  if (isOpError(error) && !lacksFiles) return failureText(error, json);
+  const hint = lacksFiles ? NO_FILES_HINT : "check the disk, then start it again";
+  return failureText({ code, message, hint, outcome, retryable }, json);
 }
 
 export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
