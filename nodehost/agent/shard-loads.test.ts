@@ -113,3 +113,13 @@ test("a shard of objects reports what a split depends on from its first report, 
   split.copiedBytes = 2_000_000;
   assert.equal((await window(0))?.copiedBytes, 2_000_000);
 });
+
+test("a new leader of a shard on disk reports its size as soon as it has read it", async () => {
+  const { now, sizes, loads } = rig(true);
+  sizes.of = () => 0;
+  await loads.measure();
+  sizes.of = () => 9_000;
+  now.ms += 1_000;
+  await loads.measure();
+  assert.equal(loads.of(7)?.sizeBytes, 9_000);
+});

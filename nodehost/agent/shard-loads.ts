@@ -138,7 +138,9 @@ function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | un
   return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
 }
 
-function windowMs(replica: MeteredReplica, { isLeader, bytes }: Metered): number {
+function windowMs(replica: MeteredReplica, { isLeader, bytes, load }: Metered): number {
+  // A new leader has not read the size of its directory yet, and masters take a shard without a size to fit anywhere.
+  if (isLeader && replica.rsm.onDisk && !load?.sizeBytes) return SHORT_WINDOW.ms;
   const growsFast = isLeader && replica.rsm.enqueuedBytes - bytes >= SHORT_WINDOW.bytes;
   return growsFast && estimatesOf(replica) !== undefined ? SHORT_WINDOW.ms : WINDOW_MS;
 }
