@@ -80,7 +80,9 @@ export class PlanContext {
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.repairsOpen += 1;
-      if (joins !== undefined) this.noteCopy(operation, joins.hostId);
+      // The next copy may begin while the members of this shard are still being changed.
+      const isCopying = operation.step <= operation.steps.findIndex(({ kind }) => kind === "catchUp");
+      if (joins !== undefined && isCopying) this.noteCopy(operation, joins.hostId);
       return;
     }
     const leaves = targetOf(operation, "remove");

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import type { ClusterInfo } from "../../shared/types/control.js";
 import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import type { IMasterClient } from "../api/imaster-client.js";
@@ -145,4 +146,41 @@ test("a shorter report interval applies at once", async () => {
   await world.run(450);
   assert.ok(reports.length >= 4, `${reports.length} reports`);
   await agent.stop();
+});
+
+test("both ends of a copy report its end at once, and do not report more often before", async () => {
+  const row = {
+    shardId: 1,
+    fault: "",
+    leaderId: 1,
+    commit: 9_000,
+    pending: false,
+    progress: [],
+  } as unknown as ClusterInfo;
+  const membership = { nonVotings: new Map([[4, "h4"]]) } as unknown as ClusterInfo["membership"];
+  const leading = (match: number): ClusterInfo => ({
+    ...row,
+    membership,
+    progress: [{ replicaId: 4, match, silentMs: 0 }],
+  });
+  for (const [before, after] of [
+    [{ ...row, pending: true }, row],
+    [leading(0), leading(8_900)],
+  ] as const) {
+    const { world, agent, pace, reports } = rig();
+    let now = before;
+    Object.assign(pace, {
+      rowOf: () => now,
+      info: async (sequence: number) => info("", sequence, { clusterInfo: [now] }),
+    });
+    agent.start();
+    await world.run(450);
+    assert.equal(reports.length, 1);
+    now = after;
+    await world.run(400);
+    assert.deepEqual(
+      reports.map(({ atMs }) => atMs),
+      [0, 500],
+    );
+  }
 });

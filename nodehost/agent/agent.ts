@@ -4,7 +4,9 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
-import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { followsClosely } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 
 export interface AgentOptions {
@@ -15,12 +17,16 @@ export interface AgentOptions {
   readonly reportIntervalMs: number;
   /** Creates the current report. */
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
+  /** The present row of one replica; undefined if it does not run. Without it, the end of a copy waits for a report. */
+  readonly rowOf?: (shardId: ShardId) => ClusterInfo | undefined;
   /** Called when the masters have answered a report. */
   readonly onAnswered?: () => void;
 }
 
 /** Time between reports while a replica that was just started has no leader, for at most one report interval. */
 const STARTING_MS = 200;
+/** Time between two looks at the copies that this host sends or receives, and how many of them it looks at. */
+const COPIES = { lookMs: 100, max: 16 };
 
 export class MasterAgent {
   readonly #options: AgentOptions;
@@ -34,6 +40,7 @@ export class MasterAgent {
   /** Time of the last report that was sent before its time. */
   #pokedMs = Number.NEGATIVE_INFINITY;
   #soon: TimerHandle | undefined;
+  #copies: TimerHandle | undefined;
 
   constructor(options: AgentOptions) {
     this.#options = options;
@@ -63,6 +70,7 @@ export class MasterAgent {
     this.#stopping = true;
     this.#timer?.cancel();
     this.#soon?.cancel();
+    this.#copies?.cancel();
     const timeoutMs = Math.min(1_000, this.#options.reportIntervalMs);
     try {
       await this.#options.client.sendNodeHostInfo(this.#options.url, await this.#info(), { timeoutMs });
@@ -104,6 +112,7 @@ export class MasterAgent {
       await client.sendNodeHostInfo(url, info, { timeoutMs: reportIntervalMs });
       this.#options.onAnswered?.();
       this.#followStart(info);
+      this.#followCopies(info);
       if (this.#lost) env.logger.info({}, "masters answer again");
       this.#lost = false;
     } catch (error) {
@@ -132,6 +141,26 @@ export class MasterAgent {
     this.#soon = env.timers.after(STARTING_MS, () => this.#report());
   }
 
+  /**
+   * The masters take the next step of a repair, and start the next copy, when both ends have reported that a copy is over.
+   * No request announces that moment either.
+   */
+  #followCopies({ clusterInfo }: NodeHostInfo): void {
+    const { env, rowOf, reportIntervalMs } = this.#options;
+    const isCopying = (row: ClusterInfo | undefined): boolean => row !== undefined && hasCopy(row, reportIntervalMs);
+    const shardIds = clusterInfo
+      .filter(isCopying)
+      .slice(0, COPIES.max)
+      .map(({ shardId }) => shardId);
+    this.#copies?.cancel();
+    if (this.#stopping || rowOf === undefined || shardIds.length === 0) return;
+    this.#copies = env.timers.every(COPIES.lookMs, () => {
+      if (shardIds.every((shardId) => isCopying(rowOf(shardId)))) return;
+      this.#copies?.cancel();
+      this.#report();
+    });
+  }
+
   /** Does not delay reports: a request may take longer than a master waits for the next report. */
   #handle(): void {
     const { client, env } = this.#options;
@@ -145,4 +174,13 @@ export class MasterAgent {
     this.#sequence += 1;
     return this.#options.info(this.#sequence, this.#stopping);
   }
+}
+
+/** True if the replica waits for its first data, or leads a member without a vote that answers and is behind. */
+function hasCopy(row: ClusterInfo, heardMs: number): boolean {
+  if (row.pending) return row.fault === "";
+  return row.progress.some(
+    (member) =>
+      row.membership?.nonVotings.has(member.replicaId) && member.silentMs <= heardMs && !followsClosely(row, member),
+  );
 }

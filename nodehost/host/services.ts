@@ -2,6 +2,7 @@
  * Starts the optional services of a NodeHost: the gRPC API, and the agent that reports to the masters. At start it also
  * restarts every replica whose data and app are on this host, which needs no master.
  */
+
 import { Guard } from "../../shared/access/index.js";
 import { withPortOf } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
@@ -25,6 +26,7 @@ import { ShardLoads } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
+import { replicaInfo } from "../api/info.js";
 import type { MasterLink } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
@@ -44,7 +46,7 @@ export interface ServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "replicas" | "setSnapshotRate">;
+  readonly engine: Pick<Engine, "replica" | "replicas" | "setSnapshotRate">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
@@ -279,6 +281,10 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     },
     // Only its answers show that a client of the application does not call `learnTime`.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
+    rowOf: (shardId) => {
+      const replica = context.engine.replica(shardId);
+      return replica && replicaInfo(replica, env.now(), { skipStateHash: true });
+    },
     info: async (sequence, stopping) => {
       const { peerSilenceMs } = pace;
       const { highestMaster } = executor;

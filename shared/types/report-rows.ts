@@ -68,6 +68,10 @@ function isSameProgress(was: ClusterInfo, row: ClusterInfo, heardMs: number): bo
   return true;
 }
 
-function isSteady(row: ClusterInfo, { match, silentMs }: MemberProgress, heardMs: number): boolean {
-  return match > 0 && match + CLOSE_ENTRIES >= row.commit && silentMs <= heardMs;
+function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): boolean {
+  return followsClosely(row, member) && member.silentMs <= heardMs;
+}
+
+export function followsClosely({ commit }: ClusterInfo, { match }: MemberProgress): boolean {
+  return match > 0 && match + CLOSE_ENTRIES >= commit;
 }

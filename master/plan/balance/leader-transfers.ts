@@ -77,8 +77,10 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
     const state = ctx.host(m.hostId)?.state;
     if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
     if (ctx.remembers(choiceKey(facts, m))) return m;
-    // A cold host is a bad choice and a slow one the last, but both are better than a host that is taken out of use.
-    const handicap = (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0) + (ctx.isCold(m.hostId) ? COLD_WEIGHT : 0);
+    // A host that is cold or receives large copies is a bad choice, and a slow one the last. All are better than a host
+    // that is taken out of use.
+    const isHindered = ctx.isCold(m.hostId) || ctx.incomingLarge(m.hostId) > 0;
+    const handicap = (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0) + (isHindered ? COLD_WEIGHT : 0);
     const leaders = ctx.leaders(m.hostId) + handicap;
     if (best !== undefined && leaders >= bestLeaders) continue;
     best = m;
