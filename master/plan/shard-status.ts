@@ -249,6 +249,13 @@ function isLost(ctx: PlanContext, shard: ShardRecord, member: Member, condition:
   }
 }
 
+/** True if the member could never help a quorum again. One on a silent host could, if that host returns. */
+export function hasLostData({ lost, condition }: MemberFacts): boolean {
+  return (
+    lost && (condition === "wiped" || condition === "absent" || condition === "faulty" || condition === "diverged")
+  );
+}
+
 export interface Held {
   readonly shard: ShardRecord;
   readonly members: readonly Pick<MemberFacts, "hostId">[];

@@ -20,7 +20,7 @@ import {
   spreadCost,
   whyUnfit,
 } from "../placement/placement.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -209,12 +209,8 @@ function surplusOf({ readers, nonVotings }: ShardFacts): readonly MemberFacts[] 
  * again. A voter on a silent host stays, because it may return with its data.
  */
 function makesRoom(facts: ShardFacts, victim: MemberFacts | undefined): boolean {
-  if (victim === undefined || !victim.lost) return false;
-  const worthless: readonly MemberFacts["condition"][] = ["wiped", "absent", "faulty", "diverged"];
-  return (
-    worthless.includes(victim.condition) &&
-    guardStep(facts, { kind: "remove", replicaId: victim.replicaId }) === undefined
-  );
+  if (victim === undefined || !hasLostData(victim)) return false;
+  return guardStep(facts, { kind: "remove", replicaId: victim.replicaId }) === undefined;
 }
 
 /** A surplus non-voting member on a live host. Reusing it avoids copying the data again. */
