@@ -97,6 +97,7 @@ export interface WorldShard {
   writesPerSecond?: number;
   /** Reported with the load; default 1,000. */
   sizeBytes?: number;
+  heapBytes?: number;
 }
 
 export class WorldModel {
@@ -450,9 +451,7 @@ export class WorldModel {
       fault: replica.fault,
       stateHash: "",
       waiting: replica.waiting,
-      ...(isLeader && shard.writesPerSecond !== undefined
-        ? { load: loadOf(shard.writesPerSecond, shard.sizeBytes) }
-        : {}),
+      ...(isLeader && shard.writesPerSecond !== undefined ? { load: loadOf(shard) } : {}),
       ...(replica.match === 0 ? {} : { logEnd: { index: replica.match, term: shard?.term ?? 0 } }),
     };
   }
@@ -493,8 +492,14 @@ export class WorldModel {
   }
 }
 
-function loadOf(writesPerSecond: number, sizeBytes = 1_000): ShardLoad {
-  return { writesPerSecond, readsPerSecond: 0, bytesPerSecond: 100 * writesPerSecond, sizeBytes };
+function loadOf({ writesPerSecond = 0, sizeBytes = 1_000, heapBytes }: WorldShard): ShardLoad {
+  return {
+    writesPerSecond,
+    readsPerSecond: 0,
+    bytesPerSecond: 100 * writesPerSecond,
+    sizeBytes,
+    ...(heapBytes && { heapBytes }),
+  };
 }
 
 type GoOnAlone = Extract<HostAction, { readonly kind: "goOnAlone" }>;

@@ -1,8 +1,8 @@
-/** Tests warnings about a host's disk. balance-load.test.ts tests the planner's rules for disks. */
+/** Tests what the resources say about hosts and shards. room.test.ts tests what the planner does with that. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { HostLoad } from "../../../shared/types/control.js";
-import { roomWarning } from "../index.js";
+import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
+import { HEAP, roomWarning } from "./resources.js";
 
 const GIB = 2 ** 30;
 const LOAD: HostLoad = {
@@ -22,4 +22,14 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
   ];
   for (const [load, text] of cases) assert.equal(roomWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
   assert.equal(roomWarning("disk", undefined), "");
+});
+
+test("objects that a host of 0.6 keeps encoded take four times the heap on an older host", () => {
+  const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 1, heapBytes: 100 };
+  const kv = { app: "kv", load } as ClusterInfo;
+  const objects: ClusterInfo = { ...kv, app: "main", split: { splitId: 0, phase: "open" } };
+  const needs = (row: ClusterInfo, from: string, to: string) => HEAP.needOf(row, from, to)?.restBytes;
+  assert.deepEqual([needs(objects, "0.6.0", "0.5.0"), needs(objects, "0.10.1", "0.4.2")], [400, 400]);
+  assert.deepEqual([needs(objects, "0.6.0", "0.6.1"), needs(objects, "0.5.0", "0.4.0")], [100, 100]);
+  assert.equal(needs(kv, "0.6.0", "0.5.0"), 100);
 });

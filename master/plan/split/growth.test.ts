@@ -6,7 +6,7 @@ import { specOf, World } from "../../../test/planner/planner-world.js";
 import type { Command } from "../../db/index.js";
 import type { ObservationView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { forecastGrowth, type PlanView, plan } from "../index.js";
+import { forecastGrowth, orderHalving, type PlanView, plan } from "../index.js";
 import { whyNoRoom } from "./room.js";
 
 const MB = 1_000_000;
@@ -121,6 +121,17 @@ test("waiting work and stored answers need room with either storage, and answers
 test("a host makes the children of one split at a time, even for different keyspaces", () => {
   const g = new Growing(["main", "other"]);
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
+});
+
+test("an operator may order a second split on the same hosts, if there is room for both", () => {
+  const g = new Growing(["main", "other"]);
+  assert.equal(g.step(), "beginSplit");
+  const { keyspaces, splits } = g.world.state;
+  const keyspace = [...keyspaces.values()].find(({ ranges }) => !splits.has(ranges[0]?.shardId ?? 0)) ?? assert.fail();
+  const order = () => orderHalving(g.seen(), { keyspace, shardId: keyspace.ranges[0]?.shardId ?? 0, reason: "" });
+  assert.match(order().lines.join(), /warning: h1 is splitting shard \d, so both pauses get longer/);
+  g.load = { diskSizeBytes: 1e12, diskFreeBytes: 2.5 * MB };
+  assert.throws(order, /of free disk space/);
 });
 
 test("many small objects and waiting work make the expected pause longer", () => {
