@@ -7,7 +7,7 @@
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareInTable, type HostRecord, type MasterView } from "../db/index.js";
-import type { HostState } from "../detect/index.js";
+import { CurrentReports, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
@@ -20,7 +20,7 @@ const PART = 32;
 interface HostSight {
   readonly record: HostRecord | undefined;
   readonly state: HostState | undefined;
-  readonly fresh: boolean;
+  readonly isCurrent: boolean;
   readonly dataSetId: DataSetId | undefined;
   readonly diskFull: boolean | undefined;
   readonly heapFull: boolean | undefined;
@@ -77,10 +77,18 @@ export class DirtyShards {
 
   #lookAtHosts(view: PlanView): void {
     const { db, detector, image } = view;
+    const current = new CurrentReports(view);
     for (const [hostId, seen] of detector.hosts) {
-      const { state, fresh, dataSetId } = seen;
+      const { state, dataSetId } = seen;
       const { diskFull, heapFull } = image.report(hostId)?.load ?? {};
-      const now: HostSight = { record: db.hosts.get(hostId), state, fresh, dataSetId, diskFull, heapFull };
+      const now: HostSight = {
+        record: db.hosts.get(hostId),
+        state,
+        isCurrent: current.has(hostId),
+        dataSetId,
+        diskFull,
+        heapFull,
+      };
       const was = this.#hosts.get(hostId);
       if (was !== undefined && isSame(was, now)) continue;
       this.#hosts.set(hostId, now);
@@ -101,7 +109,9 @@ function isMany(count: number, { shards }: MasterView): boolean {
 function isSame(a: HostSight, b: HostSight): boolean {
   const isSameState = a.state === b.state || (isAtWork(a.state) && isAtWork(b.state));
   const isSameRoom = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
-  return a.record === b.record && isSameState && isSameRoom && a.fresh === b.fresh && a.dataSetId === b.dataSetId;
+  return (
+    a.record === b.record && isSameState && isSameRoom && a.isCurrent === b.isCurrent && a.dataSetId === b.dataSetId
+  );
 }
 
 /** These states differ only in which replicas and leaders the host may get, and a settled shard assigns none. */
