@@ -2,11 +2,11 @@
  * Conditions that must hold some time after all faults have ended:
  * V1 every shard is as specified; V2 then nothing more is done; V3 this also holds when a host is gone for good; V4 no
  * leftover replicas; V5 no more replicas moved than necessary; V6 no acknowledged write is lost; V7 every operation has
- * ended.
+ * ended; V10 every shard takes writes, and no host with a member has a full disk.
  * V9, that every slot has a shard that serves again, is in keyspace.ts. V8, for shards that lost their quorum of data, is in scenarios.test.ts.
  */
 
-import type { ShardRecord } from "../../master/db/index.js";
+import type { ShardRecord, ShardSpec } from "../../master/db/index.js";
 import { hasPlanner } from "../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
@@ -54,17 +54,56 @@ function whyShardNotWhole(
     if (stats.state === "leader") leaders += 1;
   }
   if (leaders !== 1) return `${leaders} leaders`;
-  return badlySpread(system, spec.placement, [...m.voters.values()]);
+  return badlySpread(system, spec, [...m.voters.values()]);
 }
 
 /** Reports voters that share a zone although another zone has a running host and no voter. */
-function badlySpread(system: SimSystem, placement: readonly string[], hosts: readonly HostId[]): string {
+function badlySpread(system: SimSystem, spec: ShardSpec, hosts: readonly HostId[]): string {
   // Only balancing moves replicas to a better zone; without it the initial placement may remain.
-  if (!placement.includes("vary=zone") || !system.options.balance) return "";
+  if (hasPlanner(spec) || system.options.zones === 0 || !system.options.balance) return "";
   const up = system.hostMachines.filter(({ host }) => host !== undefined).map(({ number }) => system.zoneOf(number));
   const used = hosts.map((hostId) => system.zoneOf(system.numberOf(hostId)));
   const possible = Math.min(hosts.length, new Set(up).size);
   return new Set(used).size < possible ? `zones ${used.join(" ")}, living hosts in ${up.join(" ")}` : "";
+}
+
+/** Why the shard refuses writes for lack of room; "" if it does not. */
+export function whyRefusesWrites({ system, ledger }: CalmSight, shardId: ShardId): string {
+  const m = ledger.newest(shardId);
+  const members = m === undefined ? [] : [...m.voters, ...m.nonVotings];
+  for (const [replicaId, hostId] of members) {
+    const [host, number] = [system.host(hostId), system.numberOf(hostId)];
+    if (host?.heapRoom.use().heapFull === true) return `the heap of host ${number} is full`;
+    const leads = ledger.stats(hostId, shardId, replicaId)?.state === "leader";
+    if (leads && hasFullDisk(system, hostId)) return `the disk of its leader's host ${number} is full`;
+  }
+  return "";
+}
+
+function hasFullDisk(system: SimSystem, hostId: HostId): boolean {
+  return system.host(hostId)?.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).diskFull === true;
+}
+
+/** V10: a shard that refuses writes, or has a member on a full disk; "" if there is none. */
+export function withoutRoom(sight: CalmSight): string {
+  if (sight.system.sizes === undefined) return "";
+  for (const { shardId, tombstone, confirmed } of records(sight) ?? []) {
+    if (tombstone || confirmed === undefined) continue;
+    const isOnFull = [...membersOf(confirmed)].some(([, hostId]) => hasFullDisk(sight.system, hostId));
+    const why = whyRefusesWrites(sight, shardId) || (isOnFull ? "the disk of a member is full" : "");
+    if (why !== "") return `V10: shard ${shardId}: ${why}`;
+  }
+  return "";
+}
+
+/** True if the other hosts can take all replicas of this one, in the same zones and without an operator. */
+export function canBeRelieved(sight: CalmSight, number: number, gone: number | undefined): boolean {
+  const { system } = sight;
+  const others = system.hostMachines.filter((other) => other.number !== number && other.number !== gone);
+  const fits = ({ spec }: ShardRecord): boolean =>
+    !hasPlanner(spec) && spec.voters + spec.nonVotings <= Math.min(3, others.length);
+  const hasMate = others.some((other) => system.zoneOf(other.number) === system.zoneOf(number));
+  return hasMate && records(sight)?.every(fits) === true;
 }
 
 /** V4: a replica that runs or has data but is not a member; "" if there is none. */

@@ -9,7 +9,8 @@ async function run({ seed, steps, faults }: ClusterSpec, given: Partial<SystemOp
   const result = await systemRun(seed, { ...given, events: steps, ...chosen });
   const { problem, options, acknowledged, changes, requests, virtualMs } = result;
   const splits = options.keyspace === undefined ? "" : `, ${result.splits} splits, ${result.abortedSplits} aborted`;
-  const done = `${acknowledged} appends, ${changes} membership changes, ${requests} requests${splits}`;
+  const sizes = options.sizes === undefined ? "" : ", with sizes";
+  const done = `${acknowledged} appends, ${changes} membership changes, ${requests} requests${splits}${sizes}`;
   return {
     problems: problem === "" ? [] : [problem],
     trace: result.trace,

@@ -74,8 +74,25 @@ export interface SystemOptions {
   readonly spareMaster?: boolean;
   /** The limit of the heap of each host. Default: heaps are not known. */
   readonly heapBytes?: readonly number[];
+  /** Default: shards are nearly empty, and disks unlimited. */
+  readonly sizes?: SizeOptions;
   /** There is also a keyspace of objects with this storage, and its shards are split. */
   readonly keyspace?: ObjectStorage;
+}
+
+export interface SizeOptions {
+  /** The first shards: their size on disk, and the part of it by which they grow with each byte that clients write. */
+  readonly shards: readonly { readonly bytes: number; readonly growth: number }[];
+  readonly hosts: readonly HostSize[];
+  readonly copyBytesPerMs: number;
+}
+
+export interface HostSize {
+  readonly diskBytes: number;
+  readonly heapBytes: number;
+  /** Before the faults begin, others fill this resource up to `share`. */
+  readonly short: "disk" | "heap";
+  readonly share: number;
 }
 
 /** Few other shards, so that the events of a run go to the splits. */

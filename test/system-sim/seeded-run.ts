@@ -6,7 +6,16 @@
 import type { HostListeners } from "../../nodehost/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
-import { leftovers, movedTooMuch, needed, openOperations, records, whyNotWhole } from "./calm.js";
+import {
+  canBeRelieved,
+  leftovers,
+  movedTooMuch,
+  needed,
+  openOperations,
+  records,
+  whyNotWhole,
+  withoutRoom,
+} from "./calm.js";
 import { Clients } from "./clients.js";
 import { allInvariants, type Invariant, type Sight } from "./invariants/index.js";
 import { OBJECTS_APP, SimKeyspace } from "./keyspace.js";
@@ -14,6 +23,7 @@ import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
 import { drawOptions, type Fault, type SystemOptions } from "./options.js";
 import { Orders } from "./orders.js";
+import { drawSizes } from "./sizes.js";
 import { SimSystem } from "./system.js";
 import { type SeenRequest, Tap } from "./tap.js";
 
@@ -79,7 +89,10 @@ export class SystemRun {
     this.system = new SimSystem(options, {
       tap: (process) => this.tap.of(process),
       hostListeners: (machine) => this.#hostListeners(machine),
-      masterStep: (number, step) => this.nemesis.masterStep(number, step),
+      masterStep: (number, step) => {
+        if (step === "planned") this.#planned(number);
+        this.nemesis.masterStep(number, step);
+      },
       failed: (machine, error) => this.#failed(machine, error),
     });
     const { system } = this;
@@ -104,6 +117,12 @@ export class SystemRun {
       system.cluster.env.timers.after(timing.reportIntervalMs, every);
     };
     every();
+  }
+
+  #planned(number: number): void {
+    const loop = this.system.masters.get(number)?.loop;
+    const [view, plan] = [loop?.view(), loop?.lastPlan];
+    if (view !== undefined && plan !== undefined) for (const each of this.#invariants) each.onPlan?.({ view, plan });
   }
 
   /** A host reports slowness of the last minute, so leaders may still be moved off it after the faults have ended. */
@@ -188,6 +207,41 @@ export class SystemRun {
     }, limitMs);
     await this.#until(() => this.keyspace?.create() || whyNotWhole(this), limitMs);
     this.keyspace?.startClients();
+    await this.#fill(limitMs);
+  }
+
+  /** Waits until the masters know the sizes, compacts the logs so that a copy is a snapshot, and takes the room away. */
+  async #fill(limitMs: number): Promise<void> {
+    const { sizes, hostMachines, heaps, world, timing } = this.system;
+    if (sizes === undefined) return;
+    const sizeOf = (shardId: ShardId): number =>
+      this.system.leader()?.master.image.leaderOf(shardId, () => true)?.info.load?.sizeBytes ?? 0;
+    await this.#until(() => (this.#living().every(sizeOf) ? "" : "V1: sizes are not reported"), limitMs);
+    // All hosts fill up in one moment. The masters must have heard of all before they move a replica from one to another.
+    const pause = (paused: boolean) =>
+      world.until(
+        this.system.leader()?.master.store.commit({ kind: "setScheduler", paused, reason: "filling", atMs: 0 }) ??
+          Promise.resolve(0),
+      );
+    await pause(true);
+    for (const machine of hostMachines) {
+      for (const { shardId } of machine.host?.getNodeHostInfo().clusterInfo ?? []) {
+        machine.host?.requestSnapshot(shardId, { compactionOverhead: 0 });
+      }
+      sizes.fill(machine, heaps.get(machine.number));
+    }
+    await world.run(3 * timing.reportIntervalMs);
+    await pause(false);
+  }
+
+  /** Gives the hosts their room back, but for the fullest one if the masters can relieve it. Returns that host. */
+  #free(): number | undefined {
+    const { sizes, heaps } = this.system;
+    const shareOf = (number: number): number => this.options.sizes?.hosts[number]?.share ?? 0;
+    const short = sizes?.shortHosts.sort((a, b) => shareOf(b) - shareOf(a)) ?? [];
+    const kept = short.slice(0, 1).find((number) => canBeRelieved(this, number, this.nemesis.gone));
+    for (const number of short) if (number !== kept) sizes?.free(number, heaps.get(number));
+    return kept;
   }
 
   /** Runs the configured number of events with faults. */
@@ -203,11 +257,13 @@ export class SystemRun {
   async calm(): Promise<void> {
     const { system, clients } = this;
     const { world, timing } = system;
-    const needs = needed(this, new Set([this.nemesis.drained, ...this.nemesis.sick]));
+    const { drained, sick } = this.nemesis;
+    const needs = needed(this, new Set([drained, ...sick, ...(system.sizes?.shortHosts ?? [])]));
     await this.nemesis.stop();
     const limitMs = 30 * timing.downMs;
     // Masters can see the leftovers of a missing host only after it has returned.
-    await this.#until(() => this.#whyNotBack(), limitMs);
+    await this.#until(() => this.#whyNotBack() || (records(this) ? "" : "V1: no master leads"), limitMs);
+    const short = this.#free();
     await this.#until(() => whyNotWhole(this), limitMs);
     clients.stop();
     this.keyspace?.stop();
@@ -215,7 +271,9 @@ export class SystemRun {
     await this.#until(() => (clients.openCount === 0 ? "" : "R18: requests are open"), limitMs);
     // Balancing may continue for a while, and leftovers are kept for a while.
     await this.#until(() => this.#whyNotQuiet(), limitMs);
-    const balanceMs = this.options.balance ? 2 * timing.downMs : 0;
+    // Relief has only just got its room, and may still move replicas like balancing does.
+    const movesFreely = this.options.balance || short !== undefined;
+    const balanceMs = movesFreely ? 2 * timing.downMs : 0;
     const startMs = world.nowMs;
     await this.#until(() => {
       // Without balancing no more requests may be sent.
@@ -224,8 +282,8 @@ export class SystemRun {
       // The position of a nearly caught-up member may be reported only every 64 reports; a move may wait for that.
       return quietMs > balanceMs + 10 * timing.reportIntervalMs ? openOperations(this) : "V2: requests go on";
     }, limitMs);
-    const moved = this.options.balance ? "" : movedTooMuch(this, needs);
-    const why = whyNotWhole(this) || openOperations(this) || moved;
+    const moved = movesFreely ? "" : movedTooMuch(this, needs);
+    const why = whyNotWhole(this) || openOperations(this) || withoutRoom(this) || moved;
     if (why !== "") this.fail(why);
     for (const shardId of this.#living()) {
       const [problem] = await clients.problemsOf(shardId);
@@ -253,7 +311,7 @@ export class SystemRun {
     const deleted = new Set(shards.filter(({ tombstone }) => tombstone).map(({ shardId }) => shardId));
     // The effects of a request appear in the next reports.
     const quiet = this.system.world.nowMs - this.#sentMs > 4 * this.system.timing.reportIntervalMs;
-    const why = leftovers(this, deleted) || openOperations(this) || whyNotWhole(this);
+    const why = leftovers(this, deleted) || openOperations(this) || whyNotWhole(this) || withoutRoom(this);
     return why !== "" || quiet ? why : "V2: requests go on";
   }
 
@@ -308,5 +366,6 @@ export class SystemRun {
 }
 
 export function systemRun(seed: number, given: Partial<SystemOptions> = {}): Promise<SystemResult> {
-  return new SystemRun(drawOptions(seed, given)).run();
+  const options = drawOptions(seed, given);
+  return new SystemRun({ ...options, ...(options.keyspace === undefined && drawSizes(options)), ...given }).run();
 }

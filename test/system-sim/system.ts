@@ -19,6 +19,7 @@ import type { VirtualWorld } from "../hosts/virtual-world.js";
 import { askHostFrom } from "./asking.js";
 import type { SystemOptions } from "./options.js";
 import { type BusTap, ProcessBus } from "./process-bus.js";
+import { SimSizes } from "./sizes.js";
 
 export const DEPLOYMENT = 77;
 const NEVER_MS = 1e12;
@@ -67,6 +68,7 @@ export class SimSystem {
   /** The limit with which each host starts, and the heap of its process. Empty without `options.heapBytes`. */
   readonly heapLimits: Map<number, number>;
   readonly heaps = new Map<number, SimHeap>();
+  readonly sizes: SimSizes | undefined;
   readonly #listeners: SystemListeners;
   readonly #buses = new Map<number, { readonly name: string; readonly bus: ProcessBus }>();
   readonly #opening = new Set<number>();
@@ -86,10 +88,12 @@ export class SimSystem {
       hosts: options.hosts + options.masters,
       rttMs: options.rttMs,
       knobs: { delayMinMs: 0.2, delayMaxMs: slowest },
-      diskLatencyMs: (number) => this.#diskLatencyMs(number),
+      diskLatencyMs: (number, operation) => this.#diskLatencyMs(number) + (this.sizes?.copyMs(number, operation) ?? 0),
       hostOptions: (machine) => this.#hostOptions(machine),
     });
     this.broker = new SimBroker({ env: this.cluster.env, faults: { minDelayMs: 0.2, maxDelayMs: slowest } });
+    this.sizes = options.sizes && new SimSizes(options.sizes, () => this.world.nowMs);
+    for (const machine of this.hostMachines) this.sizes?.mount(machine);
   }
 
   get world(): VirtualWorld {
@@ -216,7 +220,8 @@ export class SimSystem {
     const limitBytes = this.heapLimits.get(number);
     const heap = limitBytes === undefined ? undefined : new SimHeap(process.env.timers, limitBytes, limitBytes / 10);
     if (heap !== undefined) this.heaps.set(number, heap);
-    const kv = machine.sickness.infect(heap?.holding(kvApp()) ?? kvApp());
+    const sized = this.sizes?.declaring(number, kvApp(), heap) ?? kvApp();
+    const kv = machine.sickness.infect(heap?.holding(sized) ?? sized);
     return {
       ...process,
       env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },

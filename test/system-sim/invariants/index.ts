@@ -14,9 +14,12 @@ import { m11 } from "./m11.js";
 import { m12 } from "./m12.js";
 import { m13 } from "./m13.js";
 import { m14 } from "./m14.js";
+import { m15 } from "./m15.js";
+import { m16 } from "./m16.js";
+import { m17 } from "./m17.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  return [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14].map((make) => make(sight));
+  return [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17].map((make) => make(sight));
 }
