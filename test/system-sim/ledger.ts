@@ -139,6 +139,12 @@ export class Ledger {
     return longAgo(this.#reached.get(`${shardId} ${hostId}`) ?? 0);
   }
 
+  /** True if the shard's leader and the host cannot reach each other, whichever side of a partition is the smaller one. */
+  isCutOff(hostId: HostId, shardId: ShardId): boolean {
+    const leader = this.#leaderOf(shardId);
+    return leader !== undefined && !this.#reach(leader, hostId);
+  }
+
   /** True if both can send to each other. */
   #reach(machine: number, hostId: HostId): boolean {
     const number = this.#system.numberOf(hostId);

@@ -35,7 +35,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   const note = (): void => {
     for (const shardId of ledger.shards) {
       for (const [id, hostId] of ledger.newest(shardId)?.voters ?? []) {
-        const isAway = system.awaySince(system.numberOf(hostId)) !== undefined;
+        const isAway = system.awaySince(system.numberOf(hostId)) !== undefined || ledger.isCutOff(hostId, shardId);
         if (isAway || ledger.stats(hostId, shardId, id) === undefined) failedMs.set(id, system.world.nowMs);
       }
     }
