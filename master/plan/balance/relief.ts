@@ -28,12 +28,19 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Generator
   const relief: Relief = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
     for (const resource of ctx.steadyDataSet(hostId) === undefined ? [] : RESOURCES) {
-      if (!ctx.room.isAbove(hostId, resource, "relief")) continue;
+      if (!ctx.room.isAbove(hostId, resource, "relief") || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
       if (why !== "") relief.unrelieved.set(hostId, why);
     }
   }
   return relief;
+}
+
+/** A copy, a split and a snapshot take more room for a while than they keep. A host that is full cannot wait for that. */
+function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
+  if (ctx.fullHosts.has(hostId)) return false;
+  if (ctx.room.comingBytes(hostId, resource) > 0) return true;
+  return !ctx.held(`short.${hostId}.${resource.name}`, ctx.view.config.timing.suspectMs);
 }
 
 function whyNotNow({ mayPlan, restraints, view }: PlanContext, areRepairsQueued: boolean): string | undefined {

@@ -118,6 +118,24 @@ test("a repair uses the last twentieth of a large disk, and a small disk of the 
   }
 });
 
+test("a disk that is above the mark for a moment, or for the peak of a copy, is not relieved", () => {
+  const s = new Sized("disk", 5, many(3));
+  s.fill(0.93, "h1");
+  s.others.clear();
+  s.run(2_000);
+  const [shardId, shard] = [...s.world.shards].find(([id]) => !s.world.host(1).replicas.has(id)) ?? assert.fail();
+  const [from = ""] = shard.membership.voters.values();
+  s.world.commit(orderMove(s.leading.view, { shardId, from, to: "h1", why: "" }).command ?? assert.fail());
+  s.run(3_000, () => s.world.host(1).replicas.has(shardId));
+  Object.assign([...(s.world.host(1).replicas.get(shardId)?.values() ?? [])][0] ?? assert.fail(), {
+    copiedBytes: 1,
+    match: 0,
+  });
+  s.fill(0.93, "h1");
+  s.run(3 * TIMING.suspectMs);
+  assert.deepEqual([moves(s.world), s.world.state.operations.size], [0, 1]);
+});
+
 test("relief does not wait for a dead host whose replica has no place", () => {
   const s = new Sized("heap", 5, [{ voters: 5 }, ...many(5)]);
   s.world.kill(5);
