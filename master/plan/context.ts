@@ -110,6 +110,12 @@ export class PlanContext {
     return at !== undefined && this.nowMs - at < forMs;
   }
 
+  /** The keys with this prefix for which `cooling` is true. */
+  coolingKeys(prefix: string, forMs: number): string[] {
+    const keys = [...this.#remembered.keys()].filter((key) => key.startsWith(COOL + prefix));
+    return keys.map((key) => key.slice(COOL.length)).filter((key) => this.cooling(key, forMs));
+  }
+
   /** A replica on the host has been stalled or slow for so long that it must leave. */
   noteSick(hostId: HostId): void {
     this.#remembered.set(this.#sickKey(hostId), this.nowMs);

@@ -2,7 +2,7 @@
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { retirementOf } from "../db/index.js";
 import { PlanContext } from "./context.js";
-import { isUnreached } from "./repair/lagging.js";
+import { unreachedHosts } from "./repair/lagging.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 
@@ -11,10 +11,9 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
 }
 
-/** Hosts that report, and whose voters have lately not got the entries of their leaders. */
-export function explainUnreached(view: PlanView): HostId[] {
-  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
-  return ctx.hosts.map(({ hostId }) => hostId).filter((hostId) => isUnreached(ctx, hostId));
+/** Hosts that report, with the peers between which and them the messages of shards have lately not arrived. */
+export function explainUnreached(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
+  return unreachedHosts(new PlanContext(view, view.detector.effectiveMs, 0));
 }
 
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {

@@ -1,6 +1,6 @@
 /**
  * Tells in `status` if hosts are too far apart for the length of a tick, from which the election timeout follows, and
- * which hosts do not get the messages of their leaders.
+ * which hosts report although the messages of their shards do not arrive.
  */
 import type { HostView } from "../detect/index.js";
 
@@ -25,9 +25,10 @@ export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" |
 
 const NAMED_MAX = 5;
 
-export function unreachedNotes(hostIds: readonly string[]): string[] {
-  const advice = "check its connections to the other hosts, also with large packets (MTU)";
-  return hostIds
-    .slice(0, NAMED_MAX)
-    .map((hostId) => `host ${hostId} reports, but leaders have lately not reached its replicas: ${advice}`);
+export function unreachedNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
+  return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {
+    const others = peers.length === 1 ? `host ${peers[0]}` : `${peers.length} other hosts`;
+    const what = `host ${hostId} reports, but messages between it and ${others} have lately not arrived`;
+    return `${what}: check its connections, also with large packets (MTU)`;
+  });
 }

@@ -38,7 +38,7 @@ test("a host that reports while its leader misses it stays named between two gap
   world.run(2 * TIMING.suspectMs);
   world.start(number);
   assert.equal(
-    world.runUntil(() => explainUnreached(world.view()).length > 0, 10_000),
+    world.runUntil(() => explainUnreached(world.view()).size > 0, 10_000),
     false,
   );
 
@@ -47,7 +47,15 @@ test("a host that reports while its leader misses it stays named between two gap
   world.run(2 * TIMING.suspectMs);
   heardMs.set = Map.prototype.set;
   world.run(2_000);
-  assert.deepEqual([world.lastPlan?.ailingShards, explainUnreached(world.view())], [0, [hostId]]);
+  assert.deepEqual([world.lastPlan?.ailingShards, [...explainUnreached(world.view()).keys()]], [0, [hostId]]);
   world.run(CONFIG.coolMs);
-  assert.deepEqual(explainUnreached(world.view()), []);
+  assert.equal(explainUnreached(world.view()).size, 0);
+});
+
+test("a leader that hears none of its voters is named, and they are not", () => {
+  const world = World.ready(3, [{}]);
+  const { heardMs, membership, leader } = world.shards.get(1) ?? assert.fail();
+  heardMs.set = (id, atMs) => (id === leader ? Map.prototype.set.call(heardMs, id, atMs) : heardMs);
+  world.run(2 * TIMING.suspectMs);
+  assert.deepEqual([...explainUnreached(world.view()).keys()], [membership.voters.get(leader)]);
 });
