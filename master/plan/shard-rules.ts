@@ -4,7 +4,7 @@
  */
 
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { membersOf } from "../../shared/types/membership.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type ConfirmEntry, isRestoring, type Operation, type ShardRecord } from "../db/index.js";
 import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
@@ -88,7 +88,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
   waits.push(refusal && `it refuses writes: ${refusal}`, lag, troubles(facts), unkept(ctx, facts));
   if (facts !== undefined) noteUnreached(ctx, facts);
-  const health = healthOf(facts, step);
+  const health = healthOf(isRecordingMove(facts) ? shardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
@@ -202,6 +202,11 @@ function goesOnWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefin
   const target = steps[0]?.targets[0];
   if (kind !== "remove" || target === undefined) return kind === "create";
   return facts?.membership.voters.has(target.replicaId) === false;
+}
+
+/** The leader has made a step of a move. Its own membership shows that the shard is as strong as before. */
+function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
+  return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
 }
 
 function noLeaderText({ quorum, awaitedHostId }: ShardVerdict): string {
