@@ -11,10 +11,10 @@ import type { App } from "../../nodehost/rsm/index.js";
 import type { SimOperation } from "../../nodehost/testkit/files/sim-files.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import type { DiskSpace } from "../../shared/files/port.js";
-import { ESTIMATE_BYTES } from "../../shared/objects/port.js";
 import { keptFreeBytes } from "../../shared/types/disk-state.js";
-import { HEAP_BYTES, type HeapUser } from "../../shared/types/heap.js";
+import { type HeapUser, MEMORY_USE } from "../../shared/types/heap.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import type { SimHeap } from "../hosts/sim-heap.js";
 import type { HostSize, SizeOptions, SystemOptions } from "./options.js";
@@ -115,7 +115,8 @@ export class SimSizes {
     const create: typeof app.create = (shardId, replicaId) => {
       const machine = app.create(shardId, replicaId);
       if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
-      const realBytes = (machine as HeapUser)[HEAP_BYTES]?.bind(machine) ?? (() => 0);
+      const realUse = (machine as HeapUser)[MEMORY_USE]?.bind(machine);
+      const realBytes = (): number => realUse?.().heapBytes ?? 0;
       const emptyBytes = realBytes();
       const { bytes, growth } = this.#options.shards[shardId - 1] ?? NEW_SHARD;
       const sizeOf = (): number => {
@@ -125,7 +126,8 @@ export class SimSizes {
         return size;
       };
       store.machines.set(shardId, sizeOf);
-      return Object.assign(machine, { [ESTIMATE_BYTES]: sizeOf, [HEAP_BYTES]: () => sizeOf() / DISK_PER_HEAP });
+      const use = () => ({ heapBytes: sizeOf() / DISK_PER_HEAP, gapBytes: 0, outsideBytes: 0 });
+      return Object.assign(machine, { [ESTIMATE_BYTES]: sizeOf, [MEMORY_USE]: use });
     };
     return { ...app, create };
   }
