@@ -1,7 +1,7 @@
 /** Tests the time that each attempt of a call gets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
@@ -52,6 +52,17 @@ test("a replica is avoided after a timeout only if it had the time to answer", a
     await assert.rejects(new Attempts(hosts, 1, undefined, { call, again: () => false, limitMs }).run(HANG_MS));
   }
   assert.deepEqual(avoided, [250]);
+});
+
+test("the full disk of a leader is the error of a call, even if a follower answers last", async () => {
+  const hosts = { ...HOSTS, of: () => ["leader", "follower"].map((address) => ({ address }) as HostClient) };
+  const call = async ({ address }: HostClient): Promise<void> => {
+    if (address === "leader") throw new OpError("DL_ERR_DISK_FULL");
+    await sleep(60);
+    throw new OpError("DL_ERR_NOT_LEADER");
+  };
+  const attempts = new Attempts(hosts, 1, undefined, { call, again: canRetryOnAnotherHost });
+  await assert.rejects(attempts.run(50), { code: "DL_ERR_DISK_FULL" });
 });
 
 test("a host that is not reached gets the call through the others in turn, until one can forward", async () => {

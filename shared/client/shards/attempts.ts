@@ -339,8 +339,7 @@ export class Attempts<T> implements Settler<T> {
       if (hadAllTime) return false;
       this.#backlogs += 1;
     }
-    // An error of a replica of the shard says more than an error of a host without a replica.
-    if (this.#last === undefined || isOfShard(error) || !isOfShard(this.#last)) this.#last = error;
+    if (this.#last === undefined || !saysMore(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
     if (hasReason(error, "tooNew")) this.#tooNew = error;
     else this.#mayBeServed ||= isOfShard(error);
@@ -393,4 +392,12 @@ export function movedError(): OpError {
 /** True if the host of the client's deployment did not answer at its address. */
 function isUnreached(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH");
+}
+
+/** True if the caller learns more from the earlier of two errors. */
+function saysMore(earlier: OpError, later: OpError): boolean {
+  // While the disk of a leader is full, its followers can only say that they do not lead.
+  if (earlier.code === "DL_ERR_DISK_FULL" && later.code === "DL_ERR_NOT_LEADER") return true;
+  // A replica of the shard knows more than a host without one.
+  return isOfShard(earlier) && !isOfShard(later);
 }
