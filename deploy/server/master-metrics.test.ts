@@ -2,21 +2,39 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Master } from "../../master/loop/index.js";
+import type { Plan } from "../../master/plan/index.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { TIMING, World } from "../../test/planner/planner-world.js";
 import { updateMasterMetrics } from "./master-metrics.js";
 
-test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
-  const world = World.ready(5);
-  const master = {
+function masterOf(world: World, lastPlan?: Plan): Master {
+  return {
     store: { leadership: () => ({ leading: true, term: 1 }), view: () => world.view().db },
-    loop: { view: () => world.view(), lastPlan: undefined },
+    loop: { view: () => world.view(), lastPlan },
     clock: { heldMs: -60_000 },
     emptyMasters: { list: () => [] },
     backups: { endedAtMs: { complete: 2_000, failed: 0 }, schedule: { dueAtMs: 9_000 } },
     members: () => [{ reachable: true }, { reachable: false }],
-    options: { bus: { status: () => ({ connected: true }) } },
+    options: { env: { timers: { soon: queueMicrotask } }, bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
+}
+
+test("a full disk is counted by the next scrape, as the shard that it stops is at once", async () => {
+  const world = World.ready(3, [{}]);
+  for (const host of world.hosts.values()) Object.assign(host.disk, { diskSizeBytes: 1e9, diskFull: true });
+  const lastPlan = world.step();
+  const master = masterOf(world, lastPlan);
+  const values = new Map<string, number>();
+  const gauge = (name: string) => ({ set: (value: number) => void values.set(name, value) });
+  updateMasterMetrics(master, { gauge } as unknown as Metrics);
+  assert.equal(values.get("drumline_master_shards_refusing_writes"), 1);
+  await new Promise(setImmediate);
+  assert.equal(values.get("drumline_master_disks_nearly_full"), 3);
+});
+
+test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
+  const world = World.ready(5);
+  const master = masterOf(world);
   const values = new Map<string, number>();
   const gauge = (name: string) => ({ set: (value: number) => void values.set(name, value) });
   const hosts = (): (number | undefined)[] => {

@@ -5,13 +5,15 @@
 
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
-import { type PlanView, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
+import { type PlanView, type RoomNotes, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
+import type { Leading } from "../../master/views/leading.js";
 import { shardFindings } from "../../master/views/shard-views.js";
 import { splitFigures } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
-import { atOnce } from "../../shared/env/time-slices.js";
+import { inSlices } from "../../shared/env/time-slices.js";
+import { errorText } from "../../shared/errors.js";
 
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
 
@@ -47,13 +49,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
     "Shards whose voters share a machine, zone or label without need",
     found?.shardsNotSpread ?? 0,
   );
-  const room = view && plan && atOnce(roomNotes(view, plan));
-  set("disks_nearly_full", "Hosts whose disk is nearly full, or full", room?.disk.nearlyFull ?? 0);
-  set(
-    "room_short",
-    "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine",
-    Number(room !== undefined && (room.disk.isShort || room.heap.isShort)),
-  );
+  updateRoomMetrics(master, metrics, view && plan && { view, plan });
   set("operations_open", "Open operations", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
@@ -83,6 +79,22 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("hosts_unheard", "Hosts that are silent on NATS, but answer on their API port", answering.length);
   set("hosts_up", "Hosts that are reporting", up);
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
+}
+
+/** In a large deployment the forecast takes too long for a scrape, so each scrape shows what the last one began. */
+function updateRoomMetrics({ options: { env } }: Master, metrics: Metrics, leading: Leading | undefined): void {
+  const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
+  const help = "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine";
+  const short = metrics.gauge("drumline_master_room_short", help);
+  const show = (room?: RoomNotes): void => {
+    disks.set(room?.disk.nearlyFull ?? 0);
+    short.set(Number(room !== undefined && (room.disk.isShort || room.heap.isShort)));
+  };
+  if (leading === undefined) show();
+  else
+    inSlices(env.timers, roomNotes(leading.view, leading.plan)).then(show, (error: unknown) =>
+      env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
+    );
 }
 
 function mayPlan({ detector, db, observeOnly }: PlanView): boolean {

@@ -99,6 +99,7 @@ export class LeaderLoop {
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
   #spread = new SpreadWatch();
+  #spreading: Promise<void> | undefined;
   readonly #intake = new ReportIntake();
   readonly #leaderOrders: LeaderOrders;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
@@ -250,7 +251,7 @@ export class LeaderLoop {
     this.#again ||= recorded > 0 || this.#isFounding();
     this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
     onStep("recorded");
-    await inSlices(env.timers, this.#spread.update(view.db));
+    this.#watchSpread(view);
     onCycle();
   }
 
@@ -281,6 +282,16 @@ export class LeaderLoop {
       isBackingUp: this.#options.isBackingUp?.(),
       wallClockMs: env.wallClockMs(),
     };
+  }
+
+  /** The first look at all shards of a large deployment takes a second, for which no plan waits. */
+  #watchSpread({ db }: PlanView): void {
+    const { timers, logger } = this.#options.env;
+    this.#spreading ??= inSlices(timers, this.#spread.update(db))
+      .catch((error: unknown) => logger.error({ error: errorText(error) }, "the spread of the shards was not checked"))
+      .finally(() => {
+        this.#spreading = undefined;
+      });
   }
 
   #follow(): void {

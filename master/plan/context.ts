@@ -232,9 +232,10 @@ export class PlanContext {
 
   /** The current loads of the hosts whose disk or heap is full. */
   get fullHosts(): ReadonlyMap<HostId, HostLoad> {
-    this.#fullHosts ??= new Map(
-      this.current.all().flatMap(({ hostId, load }) => (load.diskFull || load.heapFull ? [[hostId, load]] : [])),
-    );
+    if (this.#fullHosts === undefined) {
+      const full = [...this.view.image.reports()].filter(({ load }) => load.diskFull || load.heapFull);
+      this.#fullHosts = new Map(full.filter(({ hostId }) => this.current.has(hostId)).map((r) => [r.hostId, r.load]));
+    }
     return this.#fullHosts;
   }
 

@@ -9,7 +9,6 @@
  * balance. Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
-import { atOnce } from "../../shared/env/time-slices.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import {
@@ -338,4 +337,12 @@ function openWanted(
   const base = { operation: built.kind, shardId, reason: wantedOperation.reason, steps: built.steps };
   const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
   return [commit(shardId, command, wantedOperation.reason)];
+}
+
+/** Runs a computation that yields between its slices to the end, without a break. */
+export function atOnce<T>(work: Generator<void, T, undefined>): T {
+  for (;;) {
+    const slice = work.next();
+    if (slice.done === true) return slice.value;
+  }
 }

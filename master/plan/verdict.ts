@@ -53,7 +53,7 @@ export interface ShardVerdict {
   readonly awaitedHostId: HostId | undefined;
   /** Confirmed: the members that current reports show as running or restartable are a quorum. */
   readonly quorum: Certainty;
-  /** Why the shard refuses writes for lack of room; empty = it does not, or has no confirmed leader. */
+  /** Why the shard refuses writes for lack of room; empty = it does not, or has lost its leader. */
   readonly refusal: string;
   /** The label of which more voters have the same value than necessary; empty = they are spread. */
   readonly crowdedLabel: string;
@@ -80,22 +80,27 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
   const isLed = leader !== undefined || awaitedHostId !== undefined;
   // A leader at another membership serves its clients, while the masters still have to record the change.
-  const isPresumed = isLed || ctx.current.leaderOf(shard.shardId) !== undefined;
+  const leaderHostId = leader?.hostId ?? awaitedHostId ?? ctx.current.leaderOf(shard.shardId)?.hostId;
   return {
-    leader: leader !== undefined ? "confirmed" : isPresumed ? "presumed" : "lost",
+    leader: leader !== undefined ? "confirmed" : leaderHostId !== undefined ? "presumed" : "lost",
     awaitedHostId,
     quorum: quorumOf(ctx, evidence, isLed),
-    refusal: ctx.fullHosts.size === 0 ? "" : refusalOf(ctx, evidence),
+    refusal: ctx.fullHosts.size === 0 || leaderHostId === undefined ? "" : refusalOf(ctx, evidence, leaderHostId),
     crowdedLabel: ctx.view.crowded?.get(shard.shardId) ?? "",
   };
 }
 
 /** One full heap stops a shard, because every member has to hold what it accepts. Disks only need a leader and a quorum. */
-function refusalOf({ fullHosts }: PlanContext, { leader, members, quorum }: Evidence): string {
-  if (leader === undefined || leader.info.split?.phase === "retired") return "";
+function refusalOf(
+  { fullHosts, view }: PlanContext,
+  { shard, members, quorum }: Evidence,
+  leaderHostId: HostId,
+): string {
+  const row = view.image.replicasOf(shard.shardId).find(({ hostId }) => hostId === leaderHostId)?.info;
+  if (row === undefined || row.split?.phase === "retired") return "";
   const heap = members.find(({ hostId, role }) => role !== "witness" && fullHosts.get(hostId)?.heapFull === true);
-  if (heap !== undefined && obeysHeap(leader.info)) return `the heap of host ${heap.hostId} is full`;
-  if (fullHosts.get(leader.hostId)?.diskFull === true) return `the disk of its leader's host ${leader.hostId} is full`;
+  if (heap !== undefined && obeysHeap(row)) return `the heap of host ${heap.hostId} is full`;
+  if (fullHosts.get(leaderHostId)?.diskFull === true) return `the disk of its leader's host ${leaderHostId} is full`;
   const voting = members.filter((member) => member.role !== "nonVoting" && mayVote(member));
   const full = voting.filter(({ hostId }) => fullHosts.get(hostId)?.diskFull === true).map(({ hostId }) => hostId);
   return full.length > 0 && voting.length - full.length < quorum

@@ -24,7 +24,7 @@ import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
-import { CopyRoom } from "./disk/copy-room.js";
+import { CopyRoom } from "./copy-room.js";
 import { FullDisk } from "./disk/full-disk.js";
 import { DiskRoom } from "./disk-room.js";
 import { Drain } from "./drain.js";

@@ -4,14 +4,6 @@ import type { Env } from "./env.js";
 /** A computation that returns to the event loop at each `yield`. */
 export type Sliced<T> = Generator<void, T, undefined>;
 
-/** For callers that cannot wait, such as a scrape of the metrics. */
-export function atOnce<T>(work: Sliced<T>): T {
-  for (;;) {
-    const slice = work.next();
-    if (slice.done === true) return slice.value;
-  }
-}
-
 export async function inSlices<T>(timers: Env["timers"], work: Sliced<T>): Promise<T> {
   for (;;) {
     const slice = work.next();

@@ -36,11 +36,11 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "copy-fills-receiver",
-    file: "nodehost/engine/disk/copy-room.ts",
+    file: "nodehost/engine/copy-room.ts",
     find: "if (neededBytes <= this.#roomBytes) return;",
     replace: "if (neededBytes >= 0) return;",
     invariant: "a host takes a copy until it refuses writes",
-    tests: ["test/system-sim/copy-room.test.ts"],
+    tests: ["master/plan/placement/receiver.test.ts"],
   },
   {
     id: "busy-host-not-awaited",

@@ -106,7 +106,6 @@ const GATE = [
   "test/mutants/named-seeds.test.ts",
   "test/sim/sim.test.ts",
   "test/storage/power-sweep.test.ts",
-  "test/system-sim/copy-room.test.ts",
   "test/system-sim/empty-master.test.ts",
   "test/system-sim/heaps.test.ts",
   "test/system-sim/sick-host.test.ts",

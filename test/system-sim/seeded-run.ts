@@ -248,7 +248,8 @@ export class SystemRun {
   async trouble(): Promise<void> {
     const { world } = this.system;
     this.nemesis.start();
-    const until = world.fired + this.options.events;
+    // Heaps and copies use up events, and a run with sizes should meet as many faults as one without.
+    const until = world.fired + this.options.events * (this.options.sizes === undefined ? 1 : 1.5);
     while (world.fired < until && this.#problem === "") await world.runEvents(Math.min(until, world.fired + 256));
     this.#stopIfBroken();
   }

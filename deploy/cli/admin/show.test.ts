@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Access } from "../../../shared/access/index.js";
+import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import type { Call } from "../common/call.js";
 import { Output } from "../common/output.js";
 import { listShards, showShard } from "./shard.js";
-import { type HostListFlags, showHosts, signaturesText } from "./show.js";
+import { type HostListFlags, showHosts, showStatus, signaturesText } from "./show.js";
 
 /** Keeps the lines that a command prints. */
 class Printed extends Output {
@@ -120,4 +121,18 @@ test("status names up to five senders without a valid signature", () => {
   assert.equal(text("accept", 0), `${accept}; none in the last minute`);
   assert.equal(text("accept", 1), `${accept}; in the last minute from host h1 (no signature)`);
   assert.match(text("require", 7), /are refused; .*, host h5 \(no signature\), 2 more, see --json$/);
+});
+
+test("status does not count shards as healthy whose state the master does not know", async (t) => {
+  const { responseSerialize, responseDeserialize } = MASTER_SERVICE.status;
+  const answering = (reply: object) => fakeMasters(t, () => responseDeserialize(responseSerialize(reply)));
+  const shardsLine = async (reply: object): Promise<string> => {
+    const output = new Printed();
+    await showStatus(output, answering({ shards: 8, ...reply }));
+    return output.lines.find((line) => line.startsWith("shards")) ?? "";
+  };
+  assert.match(await shardsLine({ mode: "running" }), /8 healthy/);
+  assert.match(await shardsLine({ mode: "observeOnly", shardsUnknown: true }), /not known without NATS/);
+  const following = answering({ mode: "following" });
+  assert.equal((await following.status()).shardsUnknown, true, "also for a master before 0.6");
 });

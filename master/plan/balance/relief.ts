@@ -27,8 +27,9 @@ export interface Relief {
 export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Generator<void, Relief, undefined> {
   const relief: Relief = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
-    for (const resource of ctx.steadyDataSet(hostId) === undefined ? [] : RESOURCES) {
-      if (!ctx.room.isAbove(hostId, resource, "relief") || isPassing(ctx, hostId, resource)) continue;
+    for (const resource of RESOURCES) {
+      if (!ctx.room.isAbove(hostId, resource, "relief")) continue;
+      if (ctx.steadyDataSet(hostId) === undefined || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
       if (why !== "") relief.unrelieved.set(hostId, why);
     }

@@ -101,9 +101,9 @@ export const HEAP: Resource = {
   name: "heap",
   gaugeOf({ heapLiveBytes: usedBytes = 0, heapLimitBytes: limitBytes = 0, heapDataBytes, heapFull: isFull = false }) {
     if (limitBytes === 0) return undefined;
-    const used = heapText(usedBytes, limitBytes);
-    const high = usedBytes >= nearlyFull * limitBytes ? `heap nearly full (${used})` : "";
-    const warning = isFull ? `heap full (${used}): its shards in memory take only deletions` : high;
+    const used = (): string => heapText(usedBytes, limitBytes);
+    const high = usedBytes >= nearlyFull * limitBytes ? `heap nearly full (${used()})` : "";
+    const warning = isFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {

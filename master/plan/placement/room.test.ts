@@ -1,13 +1,13 @@
 /** The rule for room, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/env/time-slices.js";
 import { join, many, moves } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { forecastDrain, orderMove, roomNotes } from "../index.js";
+import { atOnce } from "../plan.js";
 import type { ResourceName } from "./resources.js";
 
 const MB = 1_000_000;
@@ -98,10 +98,10 @@ for (const name of ["disk", "heap"] as const) {
 test("copies under way count, so that a host is not filled by several at once", () => {
   const s = new Sized("disk", 3, many(4));
   join(s.world, 4);
-  s.fill(0.76, "h4");
+  s.fill(0.82, "h4");
   s.world.kill(1);
   s.run(4 * TIMING.downMs);
-  assert.equal(s.world.host(4).replicas.size, 2);
+  assert.equal(s.world.host(4).replicas.size, 1);
 });
 
 test("a repair uses the last twentieth of a large disk, and a small disk of the log does not stop it", () => {
@@ -134,6 +134,17 @@ test("a disk that is above the mark for a moment, or for the peak of a copy, is 
   s.fill(0.93, "h1");
   s.run(3 * TIMING.suspectMs);
   assert.deepEqual([moves(s.world), s.world.state.operations.size], [0, 1]);
+});
+
+test("a move whose copy was given up does not keep its shard from relief for good", () => {
+  const s = new Sized("disk", 3, many(1));
+  join(s.world, 4);
+  s.fill(0.95, "h1");
+  const added = () => [...s.world.replicasOn(s.world.host(4))][0];
+  assert.ok(s.run(10_000, () => added() !== undefined));
+  Object.assign(added() ?? {}, { running: false, fault: "a copy of shard 1 does not fit" });
+  assert.ok(s.run(2_000, () => s.world.state.shards.get(1)?.failure !== undefined));
+  assert.ok(s.run(4 * CONFIG.coolMs, () => s.world.host(1).replicas.size === 0));
 });
 
 test("relief does not wait for a dead host whose replica has no place", () => {

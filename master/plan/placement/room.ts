@@ -123,15 +123,15 @@ export class Room {
   }
 
   #accountsOf(hostId: HostId): readonly Account[] {
-    let accounts = this.#accounts.get(hostId);
-    if (accounts === undefined) {
-      const load = this.#image.report(hostId)?.load;
-      accounts = RESOURCES.flatMap((resource) => {
-        const gauge = load && resource.gaugeOf(load);
-        return gauge === undefined ? [] : { resource, gauge, restBytes: 0, peakBytes: 0, assumedBytes: 0 };
-      });
-      this.#accounts.set(hostId, accounts);
+    const known = this.#accounts.get(hostId);
+    if (known !== undefined) return known;
+    const accounts: Account[] = [];
+    const load = this.#image.report(hostId)?.load;
+    for (const resource of RESOURCES) {
+      const gauge = load && resource.gaugeOf(load);
+      if (gauge !== undefined) accounts.push({ resource, gauge, restBytes: 0, peakBytes: 0, assumedBytes: 0 });
     }
+    this.#accounts.set(hostId, accounts);
     return accounts;
   }
 }

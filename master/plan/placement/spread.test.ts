@@ -1,11 +1,11 @@
 /** Sites of 2 + 2 + 1 hosts: repairs and drains keep a voter in each, and the masters know the shards that lack one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/env/time-slices.js";
 import { join, many } from "../../../test/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";
 import { forecastDrain, SpreadWatch } from "../index.js";
+import { atOnce } from "../plan.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
 const zoneOf = (i: number) => ({ zone: ZONES[i] ?? "" });
@@ -41,6 +41,12 @@ test("a drain, its dry run and a repair put all replicas of a host on the other 
     assert.ok(world.runUntil(() => !world.state.view().placedCounts.get("h1") && world.whole, 30_000));
     assert.equal(world.host(2).replicas.size, 6);
   }
+});
+
+test("a host gets its next large copy while the members of the last ones are still being changed", () => {
+  const world = sites(200);
+  world.kill(1);
+  assert.ok(world.runUntil(() => world.state.operations.size === 3, 30_000));
 });
 
 test("a repair waits a minute for a host that finishes no copy, and a drain goes on waiting", () => {

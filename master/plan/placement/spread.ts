@@ -41,12 +41,27 @@ export class SpreadWatch {
   #crowdedLabel(db: MasterView, shard: ShardRecord | undefined): string | undefined {
     if (shard?.confirmed === undefined || shard.tombstone) return undefined;
     const { spec, confirmed } = shard;
+    const hosts: HostRecord[] = [];
+    for (const hostId of confirmed.voters.values()) {
+      const host = db.hosts.get(hostId);
+      if (host !== undefined) hosts.push(host);
+    }
+    if (spec.placement.length === 0 && !sharesDomain(hosts)) return undefined;
     const kind = `${confirmed.voters.size} ${spec.app} ${spec.region} ${spec.placement}`;
     const demands = this.#demands.get(kind) ?? demandsOf(db, spec, confirmed.voters.size);
     this.#demands.set(kind, demands);
-    const hosts = [...confirmed.voters.values()].flatMap((hostId) => db.hosts.get(hostId) ?? []);
     return demands.find(({ domainOf, least }) => Math.max(...sizesOf(hosts.map(domainOf))) > least)?.key;
   }
+}
+
+/** A cheap first check, which nearly all shards pass. */
+function sharesDomain(hosts: readonly HostRecord[]): boolean {
+  return hosts.some(({ labels: { machine, zone } }, at) =>
+    hosts.some(
+      ({ labels }, other) =>
+        other > at && ((machine && labels["machine"] === machine) || (zone && labels["zone"] === zone)),
+    ),
+  );
 }
 
 function* idsOf({ shards }: MasterView): Generator<ShardId> {

@@ -1,11 +1,11 @@
 /** A host gives up a copy that its masters took to fit, before the copy fills its disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { orderMove } from "../../master/plan/index.js";
-import { keptFreeBytes } from "../../shared/types/disk-state.js";
-import { drawOptions } from "./options.js";
-import { SystemRun } from "./seeded-run.js";
-import { showDisk } from "./sizes.js";
+import { keptFreeBytes } from "../../../shared/types/disk-state.js";
+import { drawOptions } from "../../../test/system-sim/options.js";
+import { SystemRun } from "../../../test/system-sim/seeded-run.js";
+import { showDisk } from "../../../test/system-sim/sizes.js";
+import { orderMove } from "../index.js";
 
 const MB = 1_000_000;
 

@@ -1,0 +1,17 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Files } from "../../shared/files/port.js";
+import { FullestDisk } from "./fullest-disk.js";
+
+test("a report of the log's disk also has the disk of the data, to which copies go", async () => {
+  const [small, large] = [
+    { freeBytes: 1, sizeBytes: 10 },
+    { freeBytes: 500, sizeBytes: 1_000 },
+  ];
+  const files = { space: async (path: string) => (path === "/small" ? small : large) } as Files;
+  assert.deepEqual(await new FullestDisk(files, { dataDir: "/large", walDir: "/small" }).space(), {
+    ...small,
+    data: large,
+  });
+  assert.deepEqual(await new FullestDisk(files, { dataDir: "/small", walDir: "/large" }).space(), small);
+});
