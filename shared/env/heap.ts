@@ -109,7 +109,8 @@ export const realHeap: Heap = {
  * refuses a write. `count` processes inherit the flags of this one.
  */
 export function warnOfHeaps(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
-  const [heapMib, memoryMib] = [heap.limitBytes() / MIB, (heap.process?.limitBytes() ?? Number.POSITIVE_INFINITY) / MIB];
+  const heapMib = heap.limitBytes() / MIB;
+  const memoryMib = (heap.process?.limitBytes() ?? Number.POSITIVE_INFINITY) / MIB;
   if (count < 2 || count * heapMib <= memoryMib) return;
   const fitting = Math.floor((HEAPS_SHARE * memoryMib) / count);
   logger.warn(
