@@ -15,7 +15,7 @@ function masterOf(world: World, lastPlan?: Plan): Master {
     emptyMasters: { list: () => [] },
     backups: { endedAtMs: { complete: 2_000, failed: 0 }, schedule: { dueAtMs: 9_000 } },
     members: () => [{ reachable: true }, { reachable: false }],
-    options: { env: { timers: { soon: queueMicrotask } }, bus: { status: () => ({ connected: true }) } },
+    options: { env: { now: () => 0, timers: { soon: queueMicrotask } }, bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
 }
 

@@ -16,6 +16,9 @@ import { inSlices } from "../../shared/env/time-slices.js";
 import { errorText } from "../../shared/errors.js";
 
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
+/** The forecast of room tries thousands of placements, so frequent scrapes share one. */
+const FORECAST_EVERY_MS = 10_000;
+const forecastDueMs = new WeakMap<Master, number>();
 
 export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   setBuildInfo(metrics, VERSION);
@@ -81,8 +84,9 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
 }
 
-/** In a large deployment the forecast takes too long for a scrape, so each scrape shows what the last one began. */
-function updateRoomMetrics({ options: { env } }: Master, metrics: Metrics, leading: Leading | undefined): void {
+/** In a large deployment the forecast takes too long for a scrape, so a scrape shows what an earlier one began. */
+function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | undefined): void {
+  const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine";
   const short = metrics.gauge("drumline_master_room_short", help);
@@ -90,11 +94,15 @@ function updateRoomMetrics({ options: { env } }: Master, metrics: Metrics, leadi
     disks.set(room?.disk.nearlyFull ?? 0);
     short.set(Number(room !== undefined && (room.disk.isShort || room.heap.isShort)));
   };
-  if (leading === undefined) show();
-  else
+  if (leading === undefined) {
+    forecastDueMs.delete(master);
+    show();
+  } else if (env.now() >= (forecastDueMs.get(master) ?? 0)) {
+    forecastDueMs.set(master, env.now() + FORECAST_EVERY_MS);
     inSlices(env.timers, roomNotes(leading.view, leading.plan)).then(show, (error: unknown) =>
       env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
     );
+  }
 }
 
 function mayPlan({ detector, db, observeOnly }: PlanView): boolean {
