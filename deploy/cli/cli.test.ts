@@ -183,12 +183,13 @@ describe("drumline: wrong use", () => {
 
   it("init writes a deployment once", async () => {
     const dir = await tempDir();
-    const made = await drumline(dir, ["init", "--masters", "7400,7410,db.example:7400", "--down-after", "5s"]);
+    const [first, second, other] = await freePortTriples(3);
+    const made = await drumline(dir, ["init", "--masters", `${first},${second},db.example:7400`, "--down-after", "5s"]);
     assert.equal(made.code, 0, made.stderr);
     const file = path.join(dir, "drumline.yaml");
     const text = readFileSync(file, "utf8");
     assert.match(text, /^deploymentId: [1-9]\d*$/m);
-    assert.match(text, /- 127\.0\.0\.1:7410\n {2}- db\.example:7400/);
+    assert.ok(text.includes(`- 127.0.0.1:${second}\n  - db.example:7400`), text);
     assertFails(await drumline(dir, ["init", "--masters", "7400"]), 1, /DL_ERR_FILE_EXISTS.*drumline\.yaml/);
     assert.equal(readFileSync(file, "utf8"), text);
 
@@ -204,7 +205,7 @@ describe("drumline: wrong use", () => {
     assert.equal(of("electionTicks")?.origin, "default");
 
     assertFails(
-      await drumline(dir, ["master", "--data", "m", "--ports", "7430"]),
+      await drumline(dir, ["master", "--data", "m", "--ports", String(other)]),
       2,
       /not one of the configured masters/,
     );
