@@ -118,6 +118,18 @@ test("waiting work and stored answers need room with either storage, and answers
   }
 });
 
+test("a split needs a share of the heap that shards take, not of what the process takes anyway", () => {
+  const g = new Growing();
+  g.sizeBytes = 2 * MB;
+  const lack = (heapDataBytes: number): string => {
+    g.load = { heapLimitBytes: 100 * MB, heapLiveBytes: 45 * MB, heapDataBytes };
+    const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
+    return whyNoRoom(ctx, "h1", ctx.current.leaderOf(1)?.info.load, "memory") ?? "";
+  };
+  assert.equal(lack(4 * MB), "");
+  assert.match(lack(44 * MB), /of free heap/);
+});
+
 test("a host makes the children of one split at a time, even for different keyspaces", () => {
   const g = new Growing(["main", "other"]);
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);

@@ -47,11 +47,11 @@ export function whyNoRoom(
   // The size of a file includes the work.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
   if (freeBytes < diskBytes) return lack("disk space", freeBytes, diskBytes);
-  const { heapLiveBytes = 0, heapLimitBytes = 0 } = load;
+  const { heapLiveBytes = 0, heapLimitBytes = 0, heapDataBytes = heapLiveBytes } = load;
   if (heapLimitBytes === 0) return undefined;
   const held = heldBy(ctx, hostId);
   const share = Math.min(1, (UNEVEN_FACTOR * sizeBytes) / Math.max(1, held.memoryBytes));
-  const inMemory = Math.max(heapBytes, Math.min(share * heapLiveBytes, HEAP_FACTOR_MAX * sizeBytes));
+  const inMemory = Math.max(heapBytes, Math.min(share * heapDataBytes, HEAP_FACTOR_MAX * sizeBytes));
   const needed = storage === "memory" ? inMemory + copiedBytes : MIRROR_FACTOR * (workBytes + copiedBytes);
   const freeHeap = Math.max(0, HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.room.comingBytes(hostId, HEAP));
   if (freeHeap < needed) return `${lack("heap", freeHeap, needed)}: raise its --max-old-space-size`;
