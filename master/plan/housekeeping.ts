@@ -102,7 +102,7 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
     const over = ctx.held(`zombie.${shard.shardId}.${replicaId}.${hostId}`, ctx.view.config.timing.zombieHoldMs);
     const runs = seen.info !== undefined && seen.info.fault === "";
     if (!over && !runs) {
-      doing.push(`data of ${name} is removed after the hold`);
+      doing.push(`data of ${name} is kept for a while, and then removed`);
       continue;
     }
     const kind = over ? "removeData" : "stop";

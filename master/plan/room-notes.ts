@@ -93,8 +93,10 @@ function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId
   const { db, image } = ctx.view;
   const others = hosts.filter(({ hostId }) => !lost.includes(hostId));
   ctx.room.forgetAssumed();
-  for (const { shardId, role } of lost.flatMap((hostId) => [...image.replicasOn(hostId)])) {
+  for (const { shardId, replicaId, role } of lost.flatMap((hostId) => [...image.replicasOn(hostId)])) {
     const shard = db.shards.get(shardId);
+    // The data of a replica that has moved away stays for a while.
+    if (shard?.confirmed?.removed.has(replicaId) === true) continue;
     if (shard === undefined || role === "witness" || ctx.current.leaderOf(shardId)?.info.load === undefined) continue;
     const taken = new Set(image.replicasOf(shardId).map(({ hostId }) => hostId));
     const staying = [...taken].filter((hostId) => !lost.includes(hostId));

@@ -142,7 +142,8 @@ export function shardFindings({ view: { crowded = new Map() }, plan: { shards } 
   const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
   const [[shardId, label] = []] = crowded;
   const which = crowded.size === 1 ? `shard ${shardId} is` : `shard ${shardId} and ${crowded.size - 1} more are`;
-  const spread = `${which} not spread: too many voters have the same ${label}; see drumline plan`;
+  const remedy = `balancing mends that when all hosts have been healthy for a while, and another ${label} has room`;
+  const spread = `${which} not spread: too many voters have the same ${label}; ${remedy}`;
   return {
     shardsRefusingWrites: refusing.length,
     shardsNotSpread: crowded.size,
