@@ -81,9 +81,10 @@ for (const from of ["the log", "a snapshot", "a machine on disk"]) {
 }
 
 test("a member that replays a long log answers the source at its new address", async (t) => {
-  // Large segments keep the log. With small ones the member would get a snapshot instead of replaying it.
-  const cluster = await SimCluster.open({ segmentSizes: { firstBytes: 2 ** 20, maxBytes: 2 ** 22 } }, 3);
+  // Large segments and these settings keep the log. Otherwise the member would get a snapshot instead of replaying it.
+  const cluster = await SimCluster.open({ segmentSizes: { firstBytes: 2 ** 20, maxBytes: 2 ** 22 } });
   t.after(() => cluster.close());
+  await cluster.startKv(3, { snapshotEntries: 0 });
   // 96 of these values exceed the source's window of unacknowledged bytes.
   const value = "x".repeat(LIMITS.inflightBytesMax / 64);
   for (let i = 0; i < 96; i++) await cluster.put(0, "large", value);

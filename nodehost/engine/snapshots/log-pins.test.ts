@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogPins } from "./log-pins.js";
 
-const PATIENCE_MS = 1_000;
+const ELECTION_MS = 50;
+const PATIENCE_MS = 20 * ELECTION_MS;
 
 /** Replica 2 is sent a snapshot at index 100. */
 function sending() {
@@ -11,7 +12,7 @@ function sending() {
   const pins = new LogPins({
     now: () => state.nowMs,
     status: () => ({ last: state.last, peers: state.isLeader ? [{ ...peer, match: state.match }] : [] }),
-    patienceMs: () => PATIENCE_MS,
+    electionTimeoutMs: () => ELECTION_MS,
     onBehind: (_, why) => state.behind.push(why),
   });
   pins.sending(2, 100);
@@ -29,6 +30,20 @@ test("the log is kept however long the snapshot takes, and then follows a member
   pins.sent(2);
   assert.deepEqual([later(1_100, 300), later(1_200, 700), later(1_300, 1_299)], [300, 700, 1_290]);
   assert.deepEqual([later(1_400, 1_399), later(2_000, 1_399), state.behind], [1_390, 1_990, []]);
+});
+
+test("a member that has caught up is forgotten, even if it never had the very last entry", () => {
+  const boundAfterRoundOf = (ms: number): number => {
+    const { pins, state } = sending();
+    state.last = 1_000;
+    pins.sent(2);
+    pins.review();
+    Object.assign(state, { nowMs: ms, last: 1_010, match: 1_000 });
+    pins.review();
+    state.last = 1_100;
+    return pins.bound(1_099);
+  };
+  assert.deepEqual([boundAfterRoundOf(ELECTION_MS), boundAfterRoundOf(ELECTION_MS + 1)], [1_099, 1_000]);
 });
 
 test("a member that is slower than the writes loses the log", () => {

@@ -2,11 +2,14 @@
  * Keeps the entries that the receivers of snapshots need afterwards. Without them a receiver would need another
  * snapshot, and a shard under steady writes might never be repaired.
  *
- * Invariant: the log is kept for a receiver while its snapshot is sent, and then while it gains on the log. The owner
- * calls `clear` before such a log would refuse a write.
+ * Invariant: the log is kept for a receiver while its snapshot is sent, and then while it gains on the log, until it
+ * has caught up. The owner calls `clear` before such a log would refuse a write.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftStatus } from "../../raft/types.js";
+
+/** The time in which the receiver of a snapshot must gain on the log, in election timeouts. */
+const GAIN_TIMEOUTS = 20;
 
 interface Pin {
   /** The receiver has or gets all entries up to this one. */
@@ -15,13 +18,14 @@ interface Pin {
   untilMs: TimeMs;
   /** The number of entries that it lacked when that time was set. */
   gap: number;
+  /** The end of the log at some moment after the snapshot was sent. */
+  round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
 
 export interface PinOwner {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
-  /** The time in which a receiver must gain. */
-  patienceMs(): number;
+  electionTimeoutMs(): number;
   /** A receiver has lost its entries, so it will need another snapshot. */
   onBehind(to: ReplicaId, why: string): void;
 }
@@ -64,6 +68,22 @@ export class LogPins {
     this.#pins.clear();
   }
 
+  /**
+   * Forgets the receivers that have caught up: they got, within an election timeout, what the log had at its beginning
+   * (Raft thesis, 4.2.1). Call it as the log grows.
+   */
+  review(): void {
+    if (this.#pins.size === 0) return;
+    const [{ last, peers }, nowMs] = [this.#owner.status(), this.#owner.now()];
+    for (const [to, pin] of this.#pins) {
+      const { round, untilMs } = pin;
+      const match = peers.find(({ replicaId }) => replicaId === to)?.match ?? 0;
+      if (untilMs === Number.POSITIVE_INFINITY || match < (round?.last ?? 0)) continue;
+      if (round !== undefined && nowMs - round.beganMs <= this.#owner.electionTimeoutMs()) this.#pins.delete(to);
+      else pin.round = { last, beganMs: nowMs };
+    }
+  }
+
   /** Limits a compaction to `compactTo`. */
   bound(compactTo: Index): Index {
     if (this.#pins.size === 0) return compactTo;
@@ -87,7 +107,7 @@ export class LogPins {
   }
 
   #expectGain(pin: Pin, last: Index): void {
-    pin.untilMs = this.#owner.now() + this.#owner.patienceMs();
+    pin.untilMs = this.#owner.now() + GAIN_TIMEOUTS * this.#owner.electionTimeoutMs();
     pin.gap = last - pin.index;
   }
 }

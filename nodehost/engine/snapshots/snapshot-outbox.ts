@@ -17,8 +17,6 @@ import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { LogPins } from "./log-pins.js";
 
-/** The time in which the receiver of a snapshot must gain on the log, in election timeouts. */
-const PIN_ELECTION_TIMEOUTS = 20;
 /** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
 const NO_ROOM_TIMEOUTS_MAX = 8;
 
@@ -82,7 +80,7 @@ export class SnapshotOutbox {
     this.pins = new LogPins({
       now: ports.env.now,
       status: () => replica.raft.status(),
-      patienceMs: () => PIN_ELECTION_TIMEOUTS * this.#electionTimeoutMs,
+      electionTimeoutMs: () => this.#electionTimeoutMs,
       onBehind: (to, why) =>
         ports.logger.warn(
           { shardId, replicaId, to, why },

@@ -92,6 +92,7 @@ export class Snapshotter {
   /** Called as entries are applied. */
   applied(index: Index): void {
     if (this.#replica.rsm.onDisk) this.#syncTimer ??= this.#syncLater();
+    this.#outbox?.pins.review();
     // A snapshot could free no entries during a transfer, and the second one would remove the file that is being sent.
     if (this.#saving || this.#outbox?.pins.isSending === true) return;
     if (index < this.#nextAt && !this.#isLogLong()) return;
