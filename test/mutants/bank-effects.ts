@@ -54,6 +54,7 @@ const BUGS: readonly Mutant[] = [
     find: "        return this.#wasRemoved;",
     replace: "        return false;",
     invariant: "a reply or result runs after the command before it has removed the object",
+    seed: ["objects", 7],
   },
   {
     id: "timer-early",
@@ -117,6 +118,7 @@ const BUGS: readonly Mutant[] = [
     find: "uncounted: (task.uncounted ?? 0) + 1",
     replace: "uncounted: task.uncounted",
     invariant: "an attempt that is requeued counts",
+    seed: ["objects", 5],
   },
   {
     id: "stop-hands-nothing-back",
