@@ -18,9 +18,13 @@ import { errorText } from "../../shared/errors.js";
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
 /** The forecast of room tries thousands of placements, so frequent scrapes share one. */
 const FORECAST_EVERY_MS = 10_000;
-const forecastDueMs = new WeakMap<Master, number>();
 
-export function updateMasterMetrics(master: Master, metrics: Metrics): void {
+/** What a process remembers from one scrape to the next. */
+export interface Scrapes {
+  forecastDueMs?: number;
+}
+
+export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: Scrapes = {}): void {
   setBuildInfo(metrics, VERSION);
   const { leading, term } = master.store.leadership();
   const view = master.loop.view();
@@ -52,7 +56,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
     "Shards whose voters share a machine, zone or label without need",
     found?.shardsNotSpread ?? 0,
   );
-  updateRoomMetrics(master, metrics, view && plan && { view, plan });
+  updateRoomMetrics(master, metrics, view && plan && { view, plan }, scrapes);
   set("operations_open", "Open operations", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
@@ -85,7 +89,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
 }
 
 /** In a large deployment the forecast takes too long for a scrape, so a scrape shows what an earlier one began. */
-function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | undefined): void {
+function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | undefined, scrapes: Scrapes): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine";
@@ -95,10 +99,10 @@ function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | 
     short.set(Number(room !== undefined && (room.disk.isShort || room.heap.isShort)));
   };
   if (leading === undefined) {
-    forecastDueMs.delete(master);
+    scrapes.forecastDueMs = 0;
     show();
-  } else if (env.now() >= (forecastDueMs.get(master) ?? 0)) {
-    forecastDueMs.set(master, env.now() + FORECAST_EVERY_MS);
+  } else if (env.now() >= (scrapes.forecastDueMs ?? 0)) {
+    scrapes.forecastDueMs = env.now() + FORECAST_EVERY_MS;
     inSlices(env.timers, roomNotes(leading.view, leading.plan)).then(show, (error: unknown) =>
       env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
     );

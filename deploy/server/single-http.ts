@@ -9,7 +9,7 @@ import type { NodeHost } from "../../nodehost/index.js";
 import type { HttpServer } from "../../shared/access/http.js";
 import type { Env } from "../../shared/env/env.js";
 import { startHttpServer } from "./http-server.js";
-import { updateMasterMetrics } from "./master-metrics.js";
+import { type Scrapes, updateMasterMetrics } from "./master-metrics.js";
 import { ProcessMetrics } from "./process-metrics.js";
 import type { Port } from "./settings.js";
 
@@ -26,6 +26,7 @@ export interface Started {
 export async function startSingleHttp(port: Port, plain: Env, started: Started): Promise<[HttpServer, Env]> {
   const registry = new ProcessMetrics();
   const env = { ...plain, metrics: registry };
+  const scrapes: Scrapes = {};
   const server = await startHttpServer({
     address: port.listen,
     names: [port.address],
@@ -33,7 +34,7 @@ export async function startSingleHttp(port: Port, plain: Env, started: Started):
     notReady: () => started.notReady(),
     onScrape: () => {
       started.host?.writeHealthMetrics();
-      if (started.master !== undefined) updateMasterMetrics(started.master, env.metrics);
+      if (started.master !== undefined) updateMasterMetrics(started.master, env.metrics, scrapes);
     },
     pages: createDashboard({ env, ask: async (question) => await started.admin?.look(question) }),
   });

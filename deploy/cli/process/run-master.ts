@@ -27,7 +27,7 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { startHttp } from "../../server/http-server.js";
-import { updateMasterMetrics } from "../../server/master-metrics.js";
+import { type Scrapes, updateMasterMetrics } from "../../server/master-metrics.js";
 import { type Security, securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -113,6 +113,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const addresses = addressesOf(values);
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
   const late: { master: Master | undefined; api: AdminService | undefined } = { master: undefined, api: undefined };
+  const scrapes: Scrapes = {};
   const bus = busOf(values, env, `master-${raftAddress}`);
   // Its connection would keep the process alive after a failed start.
   life.defer(() => bus.close());
@@ -124,7 +125,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     registry,
     notReady: () => (bus.status().connected ? "" : "not connected to NATS"),
     whyStarting: () => joining?.whyStarting() ?? "",
-    onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics),
+    onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
     pages: createDashboard({
       env,
