@@ -72,7 +72,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "return hasLostData(member) ||",
     replace: "return member.lost ||",
     invariant: "a voter whose host may return is removed without a successor (M4)",
-    tests: ["master/plan/repair/late-removal.test.ts"],
+    tests: ["master/plan/repair/late-changes.test.ts"],
   },
   {
     id: "guard-promotes-laggard",

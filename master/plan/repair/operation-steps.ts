@@ -200,6 +200,9 @@ function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): End |
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
   const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newcomer);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
+  // The addition that a canceled operation requested may have taken effect after this host was chosen.
+  const other = member === undefined && facts.members.find(({ hostId }) => hostId === newcomer.hostId);
+  if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
   if (member?.trouble !== undefined && member.leaving) {
     return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };

@@ -1,4 +1,4 @@
-/** A removal is decided for a surplus voter, and the surplus is gone before it is carried out. */
+/** The members change between the decision for an operation and its first step, as a late request takes effect. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
@@ -25,4 +25,18 @@ test("a voter on a dead host is not removed without a successor, as the host may
   world.run(3_000);
   assert.equal(world.state.history.at(-1)?.state, "canceled");
   assert.equal(world.shards.get(1)?.membership.voters.size, 3);
+});
+
+test("an addition is given up at once if its host has a member by now", () => {
+  const world = World.ready(3, [{}]);
+  const { confirmed, dataSets } = world.state.shards.get(1) ?? assert.fail();
+  const { voters, lineage, configChangeIndex: cci } = confirmed ?? assert.fail();
+  const [[replicaId, hostId] = assert.fail()] = voters;
+  const targets = [{ replicaId: 0, hostId, dataSetId: dataSets.get(replicaId) ?? "" }];
+  const kinds = ["addNonVoting", "join", "catchUp"] as const;
+  const steps = kinds.map((kind) => ({ kind, targets, expectedLineage: 0, expectedCci: 0 }));
+  const about = { shardId: 1, reason: "a reader", lineage, cci, atMs: 0 };
+  world.commit({ kind: "openOperation", operation: "addNonVoting", steps, ...about });
+  world.run(3_000);
+  assert.equal(world.state.history.at(-1)?.note, `the new host has replica ${replicaId} already`);
 });
