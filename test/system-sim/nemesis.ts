@@ -350,6 +350,8 @@ export class Nemesis {
     const hostId = this.#system.hostIdOf(number);
     for (const shardId of ledger.shards) {
       const m = ledger.newest(shardId);
+      // An only voter may be moving there, and the promotion that is under way would make this machine half of the quorum.
+      if (m?.voters.size === 1 && [...m.nonVotings.values()].includes(hostId)) return false;
       if (m === undefined || ![...m.voters.values()].includes(hostId)) continue;
       const voters = new Map([...m.voters].filter(([, target]) => target !== hostId));
       // The quorum of all present voters, not only of the remaining ones: a resize in progress may enlarge it by one.
