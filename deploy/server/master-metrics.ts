@@ -19,7 +19,7 @@ const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down",
 /** The forecast of room tries thousands of placements, so frequent scrapes share one. */
 const FORECAST_EVERY_MS = 10_000;
 
-/** What a process remembers from one scrape to the next. */
+/** Kept from one scrape to the next. */
 export interface Scrapes {
   forecastDueMs?: number;
 }

@@ -22,6 +22,21 @@ test("image: the leader claim with the highest (lineage, term, CCI) among fresh 
   assert.equal(image.leaderOf(1, () => true)?.hostId, "h2", "a fenced replica does not lead");
 });
 
+test("image: a leader that has stepped down stays the last one until a successor reports", () => {
+  const image = new ObservationImage(1_000);
+  const report = (hostId: string, term: number, isLeader: boolean): void =>
+    image.onReport(info(hostId, term, { clusterInfo: [replica(1, Number(hostId[1]), { isLeader, term })] }));
+  const last = () => [image.lastLeaderOf(1)?.hostId, image.lastLeaderOf(1)?.info.term];
+  report("h1", 2, true);
+  report("h1", 3, false);
+  assert.deepEqual([image.leaderOf(1, () => true), ...last()], [undefined, "h1", 2]);
+  report("h2", 3, true);
+  assert.deepEqual(last(), ["h2", 3]);
+  report("h2", 4, false);
+  for (const hostId of ["h1", "h2"]) image.onReport(info(hostId, 5, { logInfoIncluded: true }));
+  assert.equal(image.lastLeaderOf(1), undefined, "no host has the shard any more");
+});
+
 test("image: stored replicas come from log info of this start, kept until the next list", () => {
   const image = new ObservationImage(1_000);
   assert.equal(image.dataOn("h1", 1), undefined, "not told yet is not the same as nothing");

@@ -70,6 +70,8 @@ export interface ObservationView {
   dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined;
   /** Considers only hosts that `fresh` accepts. */
   leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined;
+  /** The last reported leader, even if its host is silent or it has stepped down. Only leaders report sizes. */
+  lastLeaderOf(shardId: ShardId): LeaderClaim | undefined;
 }
 
 interface HostImage {
@@ -100,6 +102,8 @@ export class ObservationImage implements ObservationView {
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
   readonly #crowded = new Set<ShardId>();
+  /** Leaders that have stepped down, until a successor reports. */
+  readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
   #highestReplicaId = 0;
   readonly #heardMs: number;
   #changed = new Set<ShardId>();
@@ -139,8 +143,12 @@ export class ObservationImage implements ObservationView {
     return this.#changed.size > 0;
   }
 
-  #note(was: ClusterInfo | undefined, row: ClusterInfo): void {
-    if (was === undefined || !saysTheSame(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+  #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
+    const { shardId } = row;
+    if (was === undefined || !saysTheSame(was, row, this.#heardMs)) this.#changed.add(shardId);
+    if (row.isLeader) this.#formerLeaders.delete(shardId);
+    else if (was?.isLeader === true && this.leaderOf(shardId, (other) => other !== hostId) === undefined)
+      this.#formerLeaders.set(shardId, { hostId, info: was, membership: was.membership });
   }
 
   get highestReplicaId(): ReplicaId {
@@ -162,7 +170,7 @@ export class ObservationImage implements ObservationView {
       } else {
         byShard.set(replica.shardId, replica);
         sums.add(replica);
-        if (before !== undefined) this.#note(before.byShard.get(replica.shardId), replica);
+        if (before !== undefined) this.#note(info.hostId, before.byShard.get(replica.shardId), replica);
       }
       if (replica.replicaId > this.#highestReplicaId) this.#highestReplicaId = replica.replicaId;
     }
@@ -221,7 +229,7 @@ export class ObservationImage implements ObservationView {
     for (const reported of info.clusterInfo) {
       const row = this.#kept(reported);
       const was = image.byShard.get(row.shardId);
-      this.#note(was, row);
+      this.#note(info.hostId, was, row);
       if (was !== undefined) image.sums.remove(was);
       image.byShard.set(row.shardId, row);
       image.sums.add(row);
@@ -277,8 +285,8 @@ export class ObservationImage implements ObservationView {
       if (held === hosts.includes(hostId)) continue;
       this.#changed.add(shardId);
       const left = held ? withHost(hosts, hostId) : hosts.filter((h) => h !== hostId);
-      if (left.length === 0) this.#shardHosts.delete(shardId);
-      else this.#shardHosts.set(shardId, left);
+      if (left.length > 0) this.#shardHosts.set(shardId, left);
+      else for (const byShard of [this.#shardHosts, this.#formerLeaders]) byShard.delete(shardId);
     }
   }
 
@@ -358,6 +366,10 @@ export class ObservationImage implements ObservationView {
       }
     }
     return best;
+  }
+
+  lastLeaderOf(shardId: ShardId): LeaderClaim | undefined {
+    return this.leaderOf(shardId, () => true) ?? this.#formerLeaders.get(shardId);
   }
 }
 

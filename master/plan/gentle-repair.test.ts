@@ -22,7 +22,7 @@ function sized(hosts: number, shards: number, sizes: readonly number[]): World {
   return world;
 }
 
-test("a host gets two large copies at a time, and small ones pass them", () => {
+test("a host gets four large copies at a time, and small ones pass them", () => {
   const world = sized(4, 60, [LARGE, SMALL]);
   const small = [...world.shards].filter(([, { sizeBytes }]) => sizeBytes === SMALL).map(([shardId]) => shardId);
   // A new member of a large shard does not catch up during the test.
@@ -35,7 +35,10 @@ test("a host gets two large copies at a time, and small ones pass them", () => {
   assert.ok(world.runUntil(() => small.every((shardId) => world.isWhole(shardId)), 60_000));
   world.run(5_000);
   const copies = [...world.state.operations.values()].map((operation) => targetOf(operation, "join")?.hostId);
-  assert.deepEqual(copies.sort(), ["h2", "h2", "h3", "h3", "h4", "h4"]);
+  assert.deepEqual(
+    copies.sort(),
+    ["h2", "h3", "h4"].flatMap((hostId) => Array(4).fill(hostId)),
+  );
   assert.deepEqual(world.violations, []);
 });
 

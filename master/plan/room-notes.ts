@@ -1,4 +1,4 @@
-/** What `status` says about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
+/** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";

@@ -57,25 +57,28 @@ function whyShardNotWhole(
   return badlySpread(system, spec, [...m.voters.values()]);
 }
 
-/** Reports voters that share a zone although another zone has a running host and no voter. */
+/** Reports voters that share a zone although another zone has no voter, and a running host that is not drained. */
 function badlySpread(system: SimSystem, spec: ShardSpec, hosts: readonly HostId[]): string {
   // Only balancing moves replicas to a better zone; without it the initial placement may remain.
   if (hasPlanner(spec) || system.options.zones === 0 || !system.options.balance) return "";
-  const up = system.hostMachines.filter(({ host }) => host !== undefined).map(({ number }) => system.zoneOf(number));
+  const known = system.leader()?.master.store.view().hosts;
+  const up = system.hostMachines
+    .filter(({ host, number }) => host !== undefined && known?.get(system.hostIdOf(number))?.draining !== true)
+    .map(({ number }) => system.zoneOf(number));
   const used = hosts.map((hostId) => system.zoneOf(system.numberOf(hostId)));
   const possible = Math.min(hosts.length, new Set(up).size);
   return new Set(used).size < possible ? `zones ${used.join(" ")}, living hosts in ${up.join(" ")}` : "";
 }
 
-/** Why the shard refuses writes for lack of room; "" if it does not. */
+/** Why the shard refuses writes for lack of room; "" if it does not, or has no leader. */
 export function whyRefusesWrites({ system, ledger }: CalmSight, shardId: ShardId): string {
   const m = ledger.newest(shardId);
-  const members = m === undefined ? [] : [...m.voters, ...m.nonVotings];
-  for (const [replicaId, hostId] of members) {
+  const leader = ledger.leaderOf(shardId);
+  if (m === undefined || leader === undefined) return "";
+  for (const hostId of [...m.voters.values(), ...m.nonVotings.values()]) {
     const [host, number] = [system.host(hostId), system.numberOf(hostId)];
     if (host?.heapRoom.use().heapFull === true) return `the heap of host ${number} is full`;
-    const leads = ledger.stats(hostId, shardId, replicaId)?.state === "leader";
-    if (leads && hasFullDisk(system, hostId)) return `the disk of its leader's host ${number} is full`;
+    if (number === leader && hasFullDisk(system, hostId)) return `the disk of its leader's host ${number} is full`;
   }
   return "";
 }

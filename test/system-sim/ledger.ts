@@ -108,7 +108,7 @@ export class Ledger {
     const { nowMs } = this.#system.world;
     for (const [shardId, membership] of this.#newest) {
       let index = 0;
-      const leader = this.#leaderOf(shardId);
+      const leader = this.leaderOf(shardId);
       for (const [replicaId, hostId] of membersOf(membership)) {
         index = Math.max(index, this.stats(hostId, shardId, replicaId)?.commitIndex ?? 0);
         if (leader !== undefined && this.#reach(leader, hostId)) this.#reached.set(`${shardId} ${hostId}`, nowMs);
@@ -133,7 +133,7 @@ export class Ledger {
       sinceMs !== undefined && this.#system.world.nowMs - sinceMs > blindMs;
     if (longAgo(this.#system.deadSince.get(number))) return true;
     if (!longAgo(this.#system.isolatedSince.get(number))) return false;
-    const leader = this.#leaderOf(shardId);
+    const leader = this.leaderOf(shardId);
     if (leader === undefined || this.#reach(leader, hostId)) return false;
     // The isolation is old, but the current leader may have reached the host until recently.
     return longAgo(this.#reached.get(`${shardId} ${hostId}`) ?? 0);
@@ -141,7 +141,7 @@ export class Ledger {
 
   /** True if the shard's leader and the host cannot reach each other, whichever side of a partition is the smaller one. */
   isCutOff(hostId: HostId, shardId: ShardId): boolean {
-    const leader = this.#leaderOf(shardId);
+    const leader = this.leaderOf(shardId);
     return leader !== undefined && !this.#reach(leader, hostId);
   }
 
@@ -154,7 +154,7 @@ export class Ledger {
   }
 
   /** The machine with the leader of the highest term. */
-  #leaderOf(shardId: ShardId): number | undefined {
+  leaderOf(shardId: ShardId): number | undefined {
     let best = { number: -1, term: -1 };
     for (const [replicaId, hostId] of this.newest(shardId)?.voters ?? []) {
       const stats = this.stats(hostId, shardId, replicaId);

@@ -84,10 +84,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
   planned(scheduler.command("limits"))
     .description("show or change the limits on concurrent work; a change applies immediately to all masters")
     .option("--copies <number>", "concurrent copies of replicas, for repairs and for balancing")
-    .option(
-      "--copies-per-host <number>",
-      "concurrent copies to one host; a quarter of them may be repairs of 4 MiB or more",
-    )
+    .option("--copies-per-host <number>", "concurrent copies to one host; half of them may be repairs of 4 MiB or more")
     .option("--restarts-per-host <number>", "concurrent restarts of replicas on one host")
     .option("--requests-per-host <number>", "concurrent requests to one host")
     .option(

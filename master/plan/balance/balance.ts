@@ -14,6 +14,7 @@ import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { compareRanks, placeReplica, spreadCost } from "../placement/placement.js";
 import { DISK } from "../placement/resources.js";
+import { standIn } from "../repair/repair.js";
 import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import type { PlannedAction, Reason } from "../types.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
@@ -128,12 +129,15 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     const cost = spreadCost(ctx, about, victim.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
-    const host = "place" in placement ? ctx.view.db.hosts.get(placement.place.hostId) : undefined;
-    if (host === undefined) continue;
-    const to = host.hostId;
-    if (ctx.isSick(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
-      continue;
-    return startMove(ctx, facts, { victim, host, why: `better spread or fit with the placement rules on ${to}` });
+    // The only better host may have a non-voting member. It becomes the voter, and a repair adds another one.
+    for (const place of ["place" in placement ? placement.place : undefined, standIn(ctx, facts, victim)]) {
+      const host = place && ctx.view.db.hosts.get(place.hostId);
+      if (host === undefined) continue;
+      const to = host.hostId;
+      if (ctx.isSick(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
+        continue;
+      return startMove(ctx, facts, { victim, host, why: `better spread or fit with the placement rules on ${to}` });
+    }
   }
   return undefined;
 }

@@ -1,4 +1,4 @@
-/** What balancing and relief share: which hosts and shards may take part in a move, and the move itself. */
+/** Shared by balancing and relief: which hosts and shards may take part in a move, and the move itself. */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

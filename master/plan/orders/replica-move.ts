@@ -150,12 +150,14 @@ interface Move {
 }
 
 export function openMove(
-  { shard, membership }: ShardFacts,
+  { shard, membership, nonVotings }: ShardFacts,
   { victim, host, why, atMs }: Move,
 ): Extract<Command, { readonly kind: "openOperation" }> {
   const { shardId, dataSets } = shard;
   const { replicaId, hostId, role } = victim;
-  const place = { replicaId: 0, hostId: host.hostId, dataSetId: host.dataSetId };
+  // A non-voting member on that host has the data already.
+  const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
+  const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
   const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
   const operation = role === "witness" ? "addWitness" : "move";

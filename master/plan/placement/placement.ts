@@ -52,7 +52,7 @@ export type Placement = { readonly place: ReplicaPlace } | Unplaced;
 const MANY_HOSTS = 256;
 const ASKED_FIRST = 32;
 /** Share of a host's limit of incoming repairs that large shards may use. */
-const LARGE_PART = 1 / 4;
+const LARGE_PART = 1 / 2;
 
 /** Chooses one host for one new replica. */
 export function placeReplica(ctx: PlanContext, request: PlacementRequest): Placement {

@@ -32,4 +32,6 @@ test("objects that a host of 0.6 keeps encoded take four times the heap on an ol
   assert.deepEqual([needs(objects, "0.6.0", "0.5.0"), needs(objects, "0.10.1", "0.4.2")], [400, 400]);
   assert.deepEqual([needs(objects, "0.6.0", "0.6.1"), needs(objects, "0.5.0", "0.4.0")], [100, 100]);
   assert.equal(needs(kv, "0.6.0", "0.5.0"), 100);
+  const tiny = { ...objects, load: { ...load, sizeBytes: 2_000, heapBytes: 3_000, items: 100 } };
+  assert.equal(needs(tiny, "0.6.0", "0.5.0"), 40_000);
 });

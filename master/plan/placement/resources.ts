@@ -1,5 +1,5 @@
 /**
- * What a host can run out of. Each resource says how much of it a host uses, where its marks are, and what a replica
+ * The resources of a host: disks and heap. Each resource says how much of it a host uses, where its marks are, and what a replica
  * needs. room.ts does the arithmetic for all of them.
  *
  * Invariant: the marks rise from `balance` over `relief` to `repair`. So no optional move starts a relief, and a replica
@@ -25,7 +25,7 @@ export interface Gauge {
   readonly limitBytes: number;
   /** The part of `usedBytes` that shards take, at most. */
   readonly dataBytes: number;
-  /** What any replica frees when it leaves, beside its own size. */
+  /** Freed by any replica that leaves, beside its own size. */
   readonly overheadBytes: number;
   /** The host refuses writes. */
   readonly isFull: boolean;
@@ -33,7 +33,7 @@ export interface Gauge {
   readonly warning: string;
 }
 
-/** What a replica takes when its copy is done, and at most on the way. */
+/** The use of a replica when its copy is done, and its highest use on the way. */
 export interface Need {
   readonly restBytes: number;
   readonly peakBytes: number;
@@ -52,7 +52,7 @@ export interface Resource {
 export const UNKNOWN_NEED: Need = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
-/** What a log takes at most. A repair need not leave more than this, however large the disk is. */
+/** The largest size of a log. A repair need not leave more than this, however large the disk is. */
 const LOG_BYTES_MAX = 2 ** 30;
 
 function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge | undefined {
@@ -94,8 +94,11 @@ const { nearlyFull, relieved, planned } = HEAP_SHARES;
 const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, order: planned };
 /** A report lags behind the heap of a shard by up to 1/16, and an estimate may be too low by as much. */
 const HEAP_ERROR = 9 / 8;
-/** Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. */
-const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4 };
+/**
+ * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. A tree takes `factor`
+ * times the encoded size with `itemBytes` added, so that a tiny object does not seem to be free.
+ */
+const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
 export const HEAP: Resource = {
   name: "heap",
@@ -112,10 +115,10 @@ export const HEAP: Resource = {
     return (isMinor ? HEAP_SHARES.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },
   needOf(leader, fromVersion, toVersion) {
-    const bytes = leader.load?.heapBytes ?? 0;
+    const { heapBytes: bytes = 0, sizeBytes = 0, items = 0 } = leader.load ?? {};
     if (bytes === 0) return obeysHeap(leader) ? UNKNOWN_NEED : undefined;
     const expands = leader.split !== undefined && !TREES.versions.test(fromVersion) && TREES.versions.test(toVersion);
-    const restBytes = expands ? TREES.factor * bytes : bytes;
+    const restBytes = expands ? TREES.factor * Math.max(bytes, sizeBytes + TREES.itemBytes * items) : bytes;
     return { restBytes, peakBytes: HEAP_ERROR * restBytes };
   },
 };

@@ -8,7 +8,8 @@ import type { ShardSpec } from "../../db/index.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { forecastDrain, orderMove, roomNotes } from "../index.js";
 import { atOnce } from "../plan.js";
-import type { ResourceName } from "./resources.js";
+import { DISK, type ResourceName } from "./resources.js";
+import { Room } from "./room.js";
 
 const MB = 1_000_000;
 const LIMIT = 10_000 * MB;
@@ -102,6 +103,24 @@ test("copies under way count, so that a host is not filled by several at once", 
   s.world.kill(1);
   s.run(4 * TIMING.downMs);
   assert.equal(s.world.host(4).replicas.size, 1);
+});
+
+test("a copy under way still counts while its shard elects a leader", () => {
+  const s = new Sized("disk", 4, many(1));
+  s.run(STEP_MS);
+  const shard = s.world.shards.get(1) ?? assert.fail();
+  const comingBytes = (): number => {
+    const room = new Room(s.leading.view.image);
+    room.noteCopy("h4", 1);
+    return room.comingBytes("h4", DISK);
+  };
+  assert.equal(comingBytes(), LIMIT / 10);
+  // With one voter left, the leader steps down.
+  for (const [replicaId, hostId] of shard.membership.voters) {
+    if (replicaId !== shard.leader) s.world.kill(Number(hostId.slice(1)));
+  }
+  assert.ok(s.run(TIMING.downMs, () => s.leading.view.image.leaderOf(1, () => true) === undefined));
+  assert.equal(comingBytes(), LIMIT / 10);
 });
 
 test("a repair uses the last twentieth of a large disk, and a small disk of the log does not stop it", () => {

@@ -39,7 +39,7 @@ export class Room {
     this.#image = image;
   }
 
-  /** What keeps a replica of the shard from staying within the mark on this host; undefined = it fits. */
+  /** The resource in which a replica of the shard would pass the mark on this host; undefined = it fits. */
   lackOf(hostId: HostId, shardId: ShardId, mark: Mark): Lack | undefined {
     let lack: Lack | undefined;
     for (const account of this.#accountsOf(hostId)) {
@@ -83,12 +83,12 @@ export class Room {
     for (const accounts of this.#accounts.values()) for (const account of accounts) account.assumedBytes = 0;
   }
 
-  /** What the copies to the host take of the resource at their peak. */
+  /** The peak use of the resource by the copies to the host. */
   comingBytes(hostId: HostId, resource: Resource): number {
     return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
   }
 
-  /** What is left below the limit after those copies; infinite if it is unknown. */
+  /** The room below the limit after those copies; infinite if it is unknown. */
   freeBytes(hostId: HostId, resource: Resource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
     return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
@@ -103,16 +103,15 @@ export class Room {
     );
   }
 
-  /** What the host gains when its replica of the shard leaves. */
+  /** The room that the host gains when its replica of the shard leaves. */
   freedBytes(hostId: HostId, resource: Resource, shardId: ShardId): number {
     const { overheadBytes = 0 } = this.#accountOf(hostId, resource)?.gauge ?? {};
     return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);
   }
 
-  /** The last leader's figures are the best there are, even if its host is silent. */
   #needOf(resource: Resource, to: HostId, shardId: ShardId): Need | undefined {
     const image = this.#image;
-    if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: image.leaderOf(shardId, () => true) };
+    if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: image.lastLeaderOf(shardId) };
     const { claim } = this.#leader;
     if (claim === undefined) return UNKNOWN_NEED;
     return resource.needOf(claim.info, image.report(claim.hostId)?.version ?? "", image.report(to)?.version ?? "");

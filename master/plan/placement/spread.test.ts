@@ -1,7 +1,7 @@
 /** Sites of 2 + 2 + 1 hosts: repairs and drains keep a voter in each, and the masters know the shards that lack one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { join, many } from "../../../test/planner/balance-kit.js";
+import { join, LONG_MS, many } from "../../../test/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";
 import { forecastDrain, SpreadWatch } from "../index.js";
@@ -10,9 +10,10 @@ import { atOnce } from "../plan.js";
 const ZONES = ["", "a", "a", "b", "b", "c"];
 const zoneOf = (i: number) => ({ zone: ZONES[i] ?? "" });
 
-/** Each shard is large, so a host gets two copies at a time. A copy takes a step for every 40 entries. */
+/** Each shard is large, and a host gets two such copies at a time. A copy takes a step for every 40 entries. */
 function sites(entries: number): World {
   const world = World.ready(5, many(6), zoneOf);
+  world.commit({ kind: "setLimits", limits: { ...world.state.limits, repairsPerHostMax: 4 } });
   world.balanceUntilMs = 0;
   for (const [shardId, shard] of world.shards) {
     Object.assign(shard, { writesPerSecond: 0, sizeBytes: 1e9, commit: 1_000 + entries });
@@ -68,6 +69,18 @@ test("a new shard is spread even over a site whose host its peers have not reach
   assert.equal(world.view().detector.hosts.get("h5")?.reached, false);
   world.createShard();
   assert.ok(world.state.shards.get(1)?.bootstrap.some(({ hostId }) => hostId === "h5"));
+});
+
+test("a non-voting member on the only host of a site becomes the voter of that site", () => {
+  const world = World.ready(3, [], zoneOf);
+  world.createShard({ nonVotings: 1 });
+  world.run(10_000);
+  join(world, 4, zoneOf(5));
+  const shard = world.shards.get(1) ?? assert.fail();
+  assert.ok(world.runUntil(() => shard.membership.nonVotings.size === 1, 30_000));
+  assert.deepEqual([[...shard.membership.nonVotings.values()], crowded(world).size], [["h4"], 1]);
+  assert.ok(world.runUntil(() => crowded(world).size === 0 && shard.membership.nonVotings.size === 1, LONG_MS));
+  assert.deepEqual([shard.membership.voters.size, world.violations], [3, []]);
 });
 
 test("a shard counts as not spread only while the hosts allow better, and stays healthy", () => {

@@ -254,7 +254,7 @@ type Placed = Pick<MemberFacts, "hostId">;
  * the voters better: its successor could take that host, and no voter could move there any more. Of the others, the one
  * is chosen that shares the fewest failure domains with the remaining voters; undefined = none may vote.
  */
-function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts): MemberFacts | undefined {
+export function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts): MemberFacts | undefined {
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
   const request = { spec, role: "voter", staying: stayingHosts(facts, lost) } as const;

@@ -46,6 +46,7 @@ class Growing {
         const claim = real.leaderOf(shardId, fresh);
         return claim && { ...claim, info: row(claim.info) };
       },
+      lastLeaderOf: (shardId) => own.leaderOf?.(shardId, () => true),
       replicasOf: (shardId) => real.replicasOf(shardId).map((one) => ({ ...one, info: one.info && row(one.info) })),
       report: (hostId) => {
         const report = real.report(hostId);
