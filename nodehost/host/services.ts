@@ -11,7 +11,7 @@ import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appWith, CREATE_ON_DISK } from "../../shared/types/storage.js";
 import { MasterAgent } from "../agent/agent.js";
 import { awaitDeployment } from "../agent/find-deployment.js";
@@ -67,6 +67,8 @@ export interface Services {
 
 /** Time limit for a page of the registry. It is short, because a client is waiting and the masters may be down. */
 const REGISTRY_PAGE_MS = 1_000;
+/** A start waits for the disk and, after a crash, for the child process that checks its file. */
+const RESTARTS_AT_ONCE = 4;
 
 export async function startServices(context: ServicesContext): Promise<Services> {
   const { host, env, files } = context;
@@ -117,7 +119,6 @@ export async function startServices(context: ServicesContext): Promise<Services>
   }
 }
 
-/** A replica that cannot start is logged and skipped, so that the others run. */
 /** An app of objects comes a second time, for keyspaces on disk. */
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
@@ -129,17 +130,27 @@ function appsByName(given: readonly App[]): Map<string, App> {
   return apps;
 }
 
+/** A replica that cannot start is logged and skipped, so that the others run. */
 async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<Map<ShardId, string>> {
   const failures = new Map<ShardId, string>();
   if (apps.size === 0) return failures;
-  for (const { shardId, replicaId } of host.getNodeHostInfo().logInfo) {
-    try {
-      await host.restartReplica(shardId, replicaId, apps);
-    } catch (error) {
-      env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
-      failures.set(shardId, errorText(error));
+  const byShard = new Map<ShardId, ReplicaId[]>();
+  for (const { shardId, replicaId } of host.getNodeHostInfo().logInfo)
+    byShard.set(shardId, [...(byShard.get(shardId) ?? []), replicaId]);
+  const waiting = byShard.entries();
+  const restartNext = async (): Promise<void> => {
+    for (const [shardId, replicaIds] of waiting) {
+      for (const replicaId of replicaIds) {
+        try {
+          await host.restartReplica(shardId, replicaId, apps);
+        } catch (error) {
+          env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
+          failures.set(shardId, errorText(error));
+        }
+      }
     }
-  }
+  };
+  await Promise.all(Array.from({ length: RESTARTS_AT_ONCE }, restartNext));
   return failures;
 }
 

@@ -32,6 +32,24 @@ export class SortedKeys {
     if (chunk.length === 0) this.#chunks.splice(at, 1);
   }
 
+  /** Replaces a key of the set with one that has the same place in the order. */
+  replace(old: string, key: string): void {
+    const chunk = this.#chunks[this.#chunkOf(old)] ?? [];
+    chunk[placeOf(old, chunk)] = key;
+  }
+
+  /** The last key that is lower than `limit`, or else the first key. */
+  floor(limit: string): string | undefined {
+    const at = this.#chunkOf(limit);
+    const chunk = this.#chunks[at] ?? [];
+    const place = placeOf(limit, chunk);
+    return place > 0 ? chunk[place - 1] : (this.#chunks[at - 1]?.at(-1) ?? chunk[0]);
+  }
+
+  toArray(): string[] {
+    return this.#chunks.flat();
+  }
+
   /** The set must not change during the iteration. */
   *within({ from = "", to, reverse = false }: KeyRange): Generator<string> {
     const chunks = this.#chunks;

@@ -1,6 +1,6 @@
 /** Opening, verifying and committing to LMDB environments, also on a full disk. */
 export { commitLmdb, LmdbWriter } from "./commit.js";
-export { isSystemFailure, openLmdb } from "./open.js";
+export { isSystemFailure, openLmdb, POOLED_VALUES } from "./open.js";
 export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";
 export { isMostlyFree, type LmdbRewrite, pagesOf, usedBytesOf } from "./rewrite.js";

@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { open as openFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import { openLmdb } from "./open.js";
+import { type Coding, openLmdb } from "./open.js";
 import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { walkLmdb } from "./walk.js";
 
@@ -32,6 +32,7 @@ export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortS
 
 export interface OpenOptions extends RewriteOptions {
   readonly inTurn?: RewriteQueue | undefined;
+  readonly coding?: Coding;
 }
 
 /** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
@@ -49,7 +50,7 @@ export async function openCheckedLmdb<T>(
   if (isUnclean && bytes > 0) await walkLmdb(directory);
   // The first reads may already crash this process, and the next start must know.
   if (bytes > 0) await markInUse(directory, mark);
-  const open = () => openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  const open = () => openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", ...options.coding });
   const found = await open();
   const rewrite = isMostlyFree(found, bytes)
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)

@@ -43,11 +43,27 @@ export function isSystemFailure(error: unknown): boolean {
   return isError(error) && "code" in error && OF_SYSTEM.includes(error.code);
 }
 
+/** How lmdb turns keys and values into bytes, and back. Default: ordered keys, and a buffer of its own for each value. */
+export interface Coding {
+  readonly keyEncoding?: "binary";
+  /** `decode` gets a buffer that lmdb uses again, with the `length` of the value. */
+  readonly encoder?: { encode(value: Uint8Array): Uint8Array; decode(bytes: Buffer): unknown };
+}
+
+/** Copies small values into Node's pool of buffers, which is much faster. A value that is kept keeps its whole pool. */
+export const POOLED_VALUES: Coding = {
+  encoder: {
+    encode: (value) => value,
+    decode({ buffer, byteOffset, length }) {
+      const copy = Buffer.allocUnsafe(length);
+      copy.set(new Uint8Array(buffer, byteOffset, length));
+      return copy;
+    },
+  },
+};
+
 /** Rejects with DL_ERR_DISK_FULL, or with the original error. */
-export async function openLmdb<V, K extends Key>(
-  directory: string,
-  options: { readonly keyEncoding?: "binary" } = {},
-): Promise<RootDatabase<V, K>> {
+export async function openLmdb<V, K extends Key>(directory: string, options: Coding = {}): Promise<RootDatabase<V, K>> {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     await allocateLock(join(directory, "lock.mdb"));

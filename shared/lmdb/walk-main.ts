@@ -11,23 +11,37 @@ import { isSystemFailure, openLmdb } from "./open.js";
 import { lmdbOptions } from "./options.js";
 import { WalkStep } from "./walk-steps.js";
 
-type Db = RootDatabase<Uint8Array, Uint8Array>;
+type Db = RootDatabase<Uint8Array | number, Buffer>;
 
 const COMMITS = 4;
 const KEY = Buffer.from("~");
 /** At most the size of a page, so that each page of a value is read. */
 const STRIDE_BYTES = 512;
-/** With any other encoding, a range leaves out the keys that begin with a byte below 5. */
-const KEYS = { keyEncoding: "binary" } as const;
+/** Copies neither keys nor values. A value is read as a sum of its bytes. */
+const CODING = {
+  keyEncoder: {
+    readKey: () => KEY,
+    writeKey: (key: Buffer, target: Buffer, start: number) => start + key.copy(target, start),
+  },
+  encoder: { encode: (value: Uint8Array) => value, decode: sumOf },
+};
+/** Without a start, a range leaves out the keys that begin with a byte below 5. */
+const ALL = { start: Buffer.of(0) };
 const [STDOUT, STDERR] = [1, 2];
+
+function sumOf(bytes: Buffer): number {
+  let sum = 0;
+  for (let at = 0; at < bytes.length; at += STRIDE_BYTES) sum += bytes[at] ?? 0;
+  return sum;
+}
 
 /** Returns a sum of the bytes that it has read. */
 function readAll(db: Db): number {
   const { entryCount } = db.getStats() as { readonly entryCount: number };
   let records = 0;
   let sum = 0;
-  for (const { value } of db.getRange()) {
-    for (let at = 0; at < value.length; at += STRIDE_BYTES) sum += value[at] ?? 0;
+  for (const { value } of db.getRange(ALL)) {
+    sum += Number(value);
     // Damaged pages may form a cycle.
     if (++records > entryCount) break;
   }
@@ -54,8 +68,8 @@ async function walk(directory: string, mayWrite: boolean): Promise<void> {
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   writeSync(STDOUT, WalkStep.Begun);
   const db: Db = mayWrite
-    ? await openLmdb(directory, KEYS)
-    : open({ ...lmdbOptions(directory), ...KEYS, readOnly: true });
+    ? await openLmdb(directory, CODING)
+    : open({ ...lmdbOptions(directory), ...CODING, readOnly: true });
   const sum = readAll(db);
   if (mayWrite) await commitSome(db, directory, sum % 256);
   await db.close();

@@ -127,8 +127,11 @@ export interface MachineListener extends TaskListener {
 const SLICE_BYTES = 256 * 1024;
 /** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
 const WORK_HEAP_BYTES = 300;
-/** Applying an outcome takes as long as loading this many bytes of a snapshot. */
-const OUTCOME_REPLAY_BYTES = 256;
+/**
+ * Applying an outcome takes as long as loading this many bytes of a snapshot. That lies between the time for an object
+ * that is in use, and the time for one that has to be decoded and encoded.
+ */
+const OUTCOME_REPLAY_BYTES = 1_024;
 
 /** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {

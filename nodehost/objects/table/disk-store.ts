@@ -14,6 +14,7 @@ import {
   LmdbWriter,
   type OpenOptions,
   openCheckedLmdb,
+  POOLED_VALUES,
   pagesOf,
   type RewriteQueue,
   usedBytesOf,
@@ -43,7 +44,7 @@ export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
 
 export function lmdbOpener(options: OpenOptions): OpenLmdb {
-  return (directory, read) => openCheckedLmdb(directory, read, options);
+  return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
 }
 
 export class DiskStore {
@@ -62,7 +63,7 @@ export class DiskStore {
   }
 
   /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void, open = openCheckedLmdb): Promise<DiskStore> {
+  static open(directory: string, cache: SlotCache, onDamage: () => void, open = lmdbOpener({})): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();

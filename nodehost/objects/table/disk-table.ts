@@ -10,7 +10,7 @@ import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
-import { nameOf, partsOf, type Records, type StoredRecord } from "./records.js";
+import { NameReader, nameOf, type Records, type StoredRecord } from "./records.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
@@ -176,9 +176,10 @@ export class DiskTable<Value> implements Table<Value> {
     const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
     const transaction = records.beginRead();
     function* entries(): Generator<Entry<Uint8Array>> {
+      const names = new NameReader();
       let count = 0;
       for (const { name, body } of records.all(number, transaction)) {
-        const { prefix, key } = partsOf(name);
+        const [key, { prefix }] = [names.read(name), names];
         if (changed.get(prefix)?.has(key) === true) continue;
         count += 1;
         yield { prefix, key, value: body };

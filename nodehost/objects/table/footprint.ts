@@ -3,6 +3,8 @@ import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 
 /** What an entry takes of the heap besides its value and the characters of its key: its places in map and order. */
 const ENTRY_HEAP_BYTES = 80;
+/** The same for an entry of a page (pages.ts): its head, and its share of the page's own heap. */
+const PAGED_HEAP_BYTES = 10;
 
 export interface Footprint extends MemoryUse {
   readonly encodedBytes: number;
@@ -15,9 +17,9 @@ export class Footprints implements Footprint {
   outsideBytes = 0;
 
   /** `sign` is 1 for what comes, and -1 for what goes. */
-  addKey({ length }: string, sign: number): void {
+  addKey({ length }: string, sign: number, isPaged = false): void {
     this.encodedBytes += sign * length;
-    this.heapBytes += sign * (ENTRY_HEAP_BYTES + length);
+    this.heapBytes += sign * ((isPaged ? PAGED_HEAP_BYTES : ENTRY_HEAP_BYTES) + length);
   }
 
   /** A value that rests as a string with one character per byte. */

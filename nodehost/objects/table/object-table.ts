@@ -1,16 +1,17 @@
 /**
  * A table in memory whose values rest encoded, as strings with one character per byte. A tree of JavaScript values takes
  * several times as much heap, and every garbage collection has to visit each of its parts. So a value is decoded only
- * when it is used, and stays so in a `SlotCache`. It is encoded again when the cache evicts it, or for a view.
+ * when it is used, and stays so in a `SlotCache`. It is encoded again when the cache evicts it, or for a view. Small
+ * values share their strings (pages.ts).
  *
  * Invariants: no reader can tell in which form a value rests. A value whose string would take more heap than its tree,
  * as with a Uint8Array, rests as a tree. `footprint` counts each value as it rests; the cache counts the rest.
  */
 
-import type { KeyRange } from "../../../shared/objects/order.js";
+import { firstOf, type KeyRange, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { pageGapOf } from "../../../shared/types/heap.js";
 import { type Footprint, Footprints } from "./footprint.js";
-import { OrderedMap, type Prefix } from "./ordered-map.js";
+import { Pages } from "./pages.js";
 import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
@@ -48,19 +49,58 @@ class Tree<Value> implements Footprint {
   }
 }
 
-/** What the slots of one table share. */
-interface Owner<Value> {
+type Item<Value> = string | Tree<Value> | Slot<Value>;
+
+/** The values under one prefix. */
+class Prefix<Value> {
+  readonly name: string;
   readonly kind: ObjectKind<Value>;
   readonly footprints: Footprints;
+  readonly pages = new Pages();
+  /** The values that are in use, or too large for a page. A slot hides the entry of its key in the pages. */
+  readonly items = new Map<string, Item<Value>>();
+  /** The keys that the pages lack. */
+  readonly unpaged = new SortedKeys();
+  count = 0;
+
+  constructor(name: string, kind: ObjectKind<Value>, footprints: Footprints) {
+    this.name = name;
+    this.kind = kind;
+    this.footprints = footprints;
+  }
+
+  addKey(key: string, isPaged: boolean): void {
+    if (!isPaged) this.unpaged.add(key);
+    this.footprints.addKey(key, 1, isPaged);
+    this.count += 1;
+  }
+
+  /** Leaves the pages as they are. */
+  deleteKey(key: string, isPaged: boolean): void {
+    if (!isPaged) this.unpaged.delete(key);
+    this.footprints.addKey(key, -1, isPaged);
+    this.count -= 1;
+  }
+
+  /** Lets a value rest as this tree, or else as these bytes. Returns true if it is in the pages. */
+  rest(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
+    const isPaged = tree === undefined && Pages.fits(key, bytes.length);
+    if (isPaged) this.pages.set(key, bytes);
+    else this.items.set(key, tree ?? latin1Of(bytes));
+    countResting(this.footprints, tree ?? bytes.length, 1);
+    return isPaged;
+  }
 }
 
 /** A value that is in use. */
 class Slot<Value> extends CachedSlot {
-  readonly owner: Owner<Value>;
+  readonly prefix: Prefix<Value>;
   readonly key: string;
-  items: Map<string, Item<Value>> | undefined = undefined;
+  /** The pages have an entry for its key, perhaps with an older value. */
+  isPaged: boolean;
+  hasChanged = false;
   value: Value;
-  /** Its string, until it changes. */
+  /** While it is encoded as well: its string, which is empty if it is in the pages. */
   body: string | undefined = undefined;
   /** How it counts in the table's footprint: as a string of this length, or as a tree. */
   resting: number | Footprint = 0;
@@ -68,16 +108,17 @@ class Slot<Value> extends CachedSlot {
   measuredSize = 0;
   allowance = 0;
 
-  constructor(owner: Owner<Value>, key: string, value: Value) {
+  constructor(prefix: Prefix<Value>, key: string, value: Value, isPaged: boolean) {
     super();
-    this.owner = owner;
+    this.prefix = prefix;
     this.key = key;
     this.value = value;
+    this.isPaged = isPaged;
   }
 
   /** Counts it as resting like this. */
   count(resting: number | Footprint): void {
-    const { kind, footprints } = this.owner;
+    const { kind, footprints } = this.prefix;
     const [before, bytes] = [encodedBytesOf(this.resting), encodedBytesOf(resting)];
     countResting(footprints, this.resting, -1);
     countResting(footprints, resting, 1);
@@ -89,98 +130,148 @@ class Slot<Value> extends CachedSlot {
     this.allowance = Math.max(REMEASURE.leastBytes, step, allowance);
   }
 
+  /**
+   * Writes a small value into its page, and returns true. Most values change only once before their eviction, and their
+   * page is then still in the processor's cache. `size` is `sizeOf` the value.
+   */
+  writeThrough(size: number): boolean {
+    const { prefix, key, value } = this;
+    if (!Pages.fits(key, size)) return false;
+    const bytes = prefix.kind.encode(value);
+    if (!Pages.fits(key, bytes.length) || treeOf(prefix.kind, value, bytes.length) !== undefined) return false;
+    prefix.pages.set(key, bytes);
+    this.isPaged = true;
+    this.body = "";
+    this.count(bytes.length);
+    return true;
+  }
+
   weigh(): number {
-    const { kind } = this.owner;
+    const { kind } = this.prefix;
     const memory = kind.memoryOf(this.value);
     const treeBytes = memory.heapBytes + memory.gapBytes;
     if (this.body !== undefined) return SLOT_BYTES + treeBytes + memory.outsideBytes;
     const encodedBytes = kind.encode(this.value).length;
     const isTree = treeBytes < stringBytesOf(encodedBytes);
     this.count(isTree ? { ...memory, encodedBytes } : encodedBytes);
-    return SLOT_BYTES + (isTree ? 0 : treeBytes - stringBytesOf(encodedBytes));
+    return SLOT_BYTES + (isTree ? 0 : treeBytes - (this.isPaged ? 0 : stringBytesOf(encodedBytes)));
   }
 
   evict(): void {
-    const { kind, footprints } = this.owner;
-    const item = this.body ?? restingFormOf(kind, this.value, kind.encode(this.value));
-    countResting(footprints, this.resting, -1);
-    countResting(footprints, restingOf(item), 1);
-    this.items?.set(this.key, item);
+    const { prefix, key, value, body, isPaged: wasPaged } = this;
+    if (body !== undefined) {
+      if (wasPaged) prefix.items.delete(key);
+      else prefix.items.set(key, body);
+      return;
+    }
+    const bytes = prefix.kind.encode(value);
+    countResting(prefix.footprints, this.resting, -1);
+    const isPaged = prefix.rest(key, bytes, treeOf(prefix.kind, value, bytes.length));
+    if (isPaged) prefix.items.delete(key);
+    if (isPaged === wasPaged) return;
+    if (wasPaged) prefix.pages.delete(key);
+    prefix.deleteKey(key, wasPaged);
+    prefix.addKey(key, isPaged);
   }
 }
 
-type Item<Value> = string | Tree<Value> | Slot<Value>;
-
 export class ObjectTable<Value> implements Table<Value> {
-  readonly #objects = new OrderedMap<Item<Value>>();
-  readonly #owner: Owner<Value>;
+  readonly #prefixes = new Map<string, Prefix<Value>>();
+  readonly #footprints = new Footprints();
+  readonly #kind: ObjectKind<Value>;
   readonly #cache: SlotCache;
   readonly #giveWay: () => Promise<void>;
 
   constructor(kind: ObjectKind<Value>, cache: SlotCache, giveWay: () => Promise<void>) {
-    this.#owner = { kind, footprints: new Footprints() };
+    this.#kind = kind;
     this.#cache = cache;
     this.#giveWay = giveWay;
   }
 
   get footprint(): Footprint {
-    return this.#owner.footprints;
+    return this.#footprints;
   }
 
   get(prefix: string, key: string): Value | undefined {
-    const found = this.#objects.prefix(prefix);
-    const item = found?.items.get(key);
-    if (found === undefined || item === undefined) return undefined;
-    if (typeof item === "string") return this.#decode(found, key, item);
-    if (item instanceof Slot) item.uses += 1;
-    return item.value;
+    const found = this.#prefixes.get(prefix);
+    if (found === undefined) return undefined;
+    const item = found.items.get(key);
+    if (typeof item === "object") {
+      if (item instanceof Slot) item.uses += 1;
+      return item.value;
+    }
+    const bytes = item === undefined ? found.pages.get(key) : Buffer.from(item, "latin1");
+    if (bytes === undefined) return undefined;
+    const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
+    found.items.set(key, slot);
+    slot.body = item ?? "";
+    // The string is counted already.
+    slot.resting = bytes.length;
+    slot.count(bytes.length);
+    this.#cache.add(slot, SLOT_BYTES + roughHeapOf(bytes.length));
+    return slot.value;
   }
 
   set(prefix: string, key: string, value: Value): boolean {
-    const found = this.#objects.prefix(prefix);
-    const before = found?.items.get(key);
-    const size = this.#owner.kind.sizeOf(value);
+    const found = this.#prefix(prefix);
+    const before = found.items.get(key);
+    const size = this.#kind.sizeOf(value);
     if (before instanceof Slot) {
-      const hadBody = before.body !== undefined;
+      const { body, isPaged, hasChanged } = before;
       before.value = value;
       before.body = undefined;
+      before.hasChanged = true;
       before.uses += 1;
+      if (isPaged && !hasChanged) before.writeThrough(size);
       if (Math.abs(size - before.measuredSize) > before.allowance) this.#cache.reweigh(before);
-      else if (hadBody) this.#cache.lighten(before, encodedBytesOf(before.resting));
+      else if (body !== undefined) this.#cache.lighten(before, body.length);
       return false;
     }
-    const slot = new Slot(this.#owner, key, value);
-    slot.items = this.#put(prefix, key, slot);
-    slot.count(size);
+    const isNew = !this.#remove(found, key);
+    const slot = new Slot(found, key, value, false);
+    found.items.set(key, slot);
+    slot.hasChanged = true;
+    if (!slot.writeThrough(size)) slot.count(size);
+    found.addKey(key, slot.isPaged);
     this.#cache.add(slot, SLOT_BYTES + roughHeapOf(size));
-    return before === undefined;
+    return isNew;
   }
 
-  /** Sets a value from its encoding. It is decoded only if its tree, of at least `leastHeapBytes`, may be smaller. */
+  /**
+   * Sets a value from its encoding. It is decoded only if its tree, of at least `leastHeapBytes`, may be smaller. Small
+   * values load fastest in the order of their keys.
+   */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
-    const { kind, footprints } = this.#owner;
-    const isString = bytes.length <= Math.max(SMALL_BYTES, leastHeapBytes);
-    const item = isString ? latin1Of(bytes) : restingFormOf(kind, kind.decode(prefix, key, bytes), bytes);
-    this.#put(prefix, key, item);
-    countResting(footprints, restingOf(item), 1);
+    const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];
+    const isString = length <= Math.max(SMALL_BYTES, leastHeapBytes);
+    const tree = isString ? undefined : treeOf(kind, kind.decode(prefix, key, bytes), length);
+    const mayAppend =
+      tree === undefined && Pages.fits(key, length) && (found.items.size === 0 || !found.items.has(key));
+    if (mayAppend && found.pages.append(key, bytes)) {
+      this.#footprints.addString(length, 1);
+      found.addKey(key, true);
+      return;
+    }
+    this.#remove(found, key);
+    found.addKey(key, found.rest(key, bytes, tree));
   }
 
   delete(prefix: string, key: string): boolean {
-    const found = this.#objects.prefix(prefix);
-    const item = found?.items.get(key);
-    if (found === undefined || item === undefined) return false;
-    this.#drop(item);
-    this.#owner.footprints.addKey(key, -1);
-    this.#objects.delete(found, key);
+    const found = this.#prefixes.get(prefix);
+    if (found === undefined || !this.#remove(found, key)) return false;
+    // A restored replica has no empty prefix either, so both keep the same order of prefixes.
+    if (found.count === 0) this.#prefixes.delete(prefix);
     return true;
   }
 
   keys(prefix: string, range: KeyRange, limit: number): string[] {
-    return this.#objects.keys(prefix, range, limit);
+    const found = this.#prefixes.get(prefix);
+    if (found === undefined) return [];
+    return firstOf(merged(found.pages.keys(range), found.unpaged.within(range), range.reverse), limit);
   }
 
   counts(): Map<string, number> {
-    return this.#objects.counts();
+    return new Map([...this.#prefixes].map(([prefix, { count }]) => [prefix, count]));
   }
 
   prefetch(): undefined {
@@ -188,19 +279,13 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   view(): TableView {
-    const { kind } = this.#owner;
-    const copies = this.#copy();
+    const prefixes = [...this.#prefixes.values()];
+    const copies = prefixes.map(entriesOf);
     return {
-      length: this.#objects.size,
+      length: prefixes.reduce((sum, { count }) => sum + count, 0),
       close() {},
       *[Symbol.iterator]() {
-        for (const { prefix, keys, items } of copies) {
-          let at = 0;
-          for (const item of items) {
-            const value = typeof item === "string" ? Buffer.from(item, "latin1") : kind.encode(item.value);
-            yield { prefix, key: keys[at++] ?? "", value };
-          }
-        }
+        for (const entries of copies) yield* entries;
       },
     };
   }
@@ -208,7 +293,7 @@ export class ObjectTable<Value> implements Table<Value> {
   async hash(): Promise<number> {
     let [sum, bytes] = [0, 0];
     for (const { prefix, key, value } of this.view()) {
-      sum = (sum + this.#owner.kind.hashEncoded(prefix, key, value)) | 0;
+      sum = (sum + this.#kind.hashEncoded(prefix, key, value)) | 0;
       bytes += key.length + value.length;
       if (bytes < SLICE_BYTES) continue;
       await this.#giveWay();
@@ -219,55 +304,71 @@ export class ObjectTable<Value> implements Table<Value> {
 
   /** Gives its part of the cache back, which would otherwise keep the whole table alive. */
   release(): void {
-    for (const { items } of this.#objects.copy()) {
-      for (const item of items) if (item instanceof Slot) this.#cache.delete(item);
+    for (const { items } of this.#prefixes.values()) {
+      for (const item of items.values()) if (item instanceof Slot) this.#cache.delete(item);
     }
   }
 
-  /** Slots change, so the copy has what they hold now. */
-  #copy(): { prefix: string; keys: readonly string[]; items: readonly (string | { readonly value: Value })[] }[] {
-    return this.#objects.copy().map(({ prefix, keys, items }) => {
-      const held = items.map((item) => (item instanceof Slot ? (item.body ?? { value: item.value }) : item));
-      return { prefix, keys, items: held };
-    });
-  }
-
-  #decode({ name, items }: Prefix<Item<Value>>, key: string, body: string): Value {
-    const slot = new Slot(this.#owner, key, this.#owner.kind.decode(name, key, Buffer.from(body, "latin1")));
-    slot.items = items.set(key, slot);
-    slot.body = body;
-    // The string is counted already.
-    slot.resting = body.length;
-    slot.count(body.length);
-    this.#cache.add(slot, SLOT_BYTES + roughHeapOf(body.length));
-    return slot.value;
-  }
-
-  /** Returns the map that holds the item. */
-  #put(prefix: string, key: string, item: Item<Value>): Map<string, Item<Value>> {
-    const items = this.#objects.prefix(prefix)?.items;
-    const before = items?.get(key);
-    if (items !== undefined && before !== undefined) {
-      this.#drop(before);
-      return items.set(key, item);
+  #prefix(name: string): Prefix<Value> {
+    let prefix = this.#prefixes.get(name);
+    if (prefix === undefined) {
+      prefix = new Prefix(name, this.#kind, this.#footprints);
+      this.#prefixes.set(name, prefix);
     }
-    this.#owner.footprints.addKey(key, 1);
-    return this.#objects.add(prefix, key, item).items;
+    return prefix;
   }
 
-  #drop(item: Item<Value>): void {
+  /** Returns true if the key existed. */
+  #remove(prefix: Prefix<Value>, key: string): boolean {
+    const item = prefix.items.get(key);
+    const resting = item === undefined ? prefix.pages.get(key)?.length : restingOf(item);
+    if (resting === undefined) return false;
+    const isPaged = item === undefined || (item instanceof Slot && item.isPaged);
     if (item instanceof Slot) this.#cache.delete(item);
-    countResting(this.#owner.footprints, restingOf(item), -1);
+    if (isPaged) prefix.pages.delete(key);
+    prefix.items.delete(key);
+    prefix.deleteKey(key, isPaged);
+    countResting(this.#footprints, resting, -1);
+    return true;
   }
 }
 
-/** `bytes` is the encoding of `value`. */
-function restingFormOf<Value>(kind: ValueKind<Value>, value: Value, bytes: Uint8Array): string | Tree<Value> {
-  const encodedBytes = bytes.length;
-  if (encodedBytes <= SMALL_BYTES) return latin1Of(bytes);
+/** The entries as they are now: those of the pages in order, then the others. Slots change, so their values are copied. */
+function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<Entry<Uint8Array>> {
+  const paged = pages.view();
+  const changed = new Map<string, Value>();
+  const keys: string[] = [];
+  const others: (string | { readonly value: Value })[] = [];
+  for (const [key, item] of items) {
+    if (item instanceof Slot && item.isPaged) {
+      if (item.body === undefined) changed.set(key, item.value);
+    } else {
+      keys.push(key);
+      others.push(item instanceof Slot ? (item.body ?? { value: item.value }) : item);
+    }
+  }
+  return {
+    *[Symbol.iterator]() {
+      for (const page of paged) {
+        for (const { key, value } of page) {
+          const present = changed.size === 0 ? undefined : changed.get(key);
+          yield { prefix, key, value: present === undefined ? value : kind.encode(present) };
+        }
+      }
+      for (const [at, item] of others.entries()) {
+        const value = typeof item === "string" ? Buffer.from(item, "latin1") : kind.encode(item.value);
+        yield { prefix, key: keys[at] ?? "", value };
+      }
+    },
+  };
+}
+
+/** Undefined unless the value takes less heap as a tree than as a string. */
+function treeOf<Value>(kind: ValueKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
+  if (encodedBytes <= SMALL_BYTES) return undefined;
   const memory = kind.memoryOf(value);
   const isTree = memory.heapBytes + memory.gapBytes < stringBytesOf(encodedBytes);
-  return isTree ? new Tree(value, { ...memory, encodedBytes }) : latin1Of(bytes);
+  return isTree ? new Tree(value, { ...memory, encodedBytes }) : undefined;
 }
 
 function restingOf<Value>(item: Item<Value>): number | Footprint {

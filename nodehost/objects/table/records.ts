@@ -11,6 +11,7 @@
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { Transaction } from "lmdb";
+import { crc32OfRange, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { CheckedLmdb } from "../../../shared/lmdb/index.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
@@ -18,6 +19,8 @@ import type { KeyRange } from "../../../shared/objects/order.js";
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
 const HEAD_BYTES = 8;
+/** V8 keeps such a name in its heap. A call into Node would first have to move it out, so a loop is faster. */
+const SHORT_BYTES = 64;
 /** No code unit is written with these. */
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
@@ -37,9 +40,20 @@ export function nameOf(table: number, prefix: string, key: string): Buffer {
   return bytes.subarray(0, writeUnits(key, bytes, end + 1));
 }
 
-export function partsOf(name: Buffer): { readonly prefix: string; readonly key: string } {
-  const end = name.indexOf(SEPARATOR, 1);
-  return { prefix: readUnits(name, 1, end), key: readUnits(name, end + 1, name.length) };
+/** Divides names into their parts. Most names have the prefix of the one before them, which is then not read again. */
+export class NameReader {
+  prefix = "";
+  /** The last name, up to its key. */
+  #start: readonly number[] | undefined;
+
+  /** Returns the key, and sets `prefix`. */
+  read(name: Buffer): string {
+    if (this.#start?.every((byte, at) => name[at] === byte) !== true) {
+      this.#start = [...name.subarray(0, name.indexOf(SEPARATOR, 1) + 1)];
+      this.prefix = readUnits(name, 1, this.#start.length - 1);
+    }
+    return readUnits(name, this.#start?.length ?? 0, name.length);
+  }
 }
 
 function writeUnits(text: string, bytes: Buffer, start: number): number {
@@ -56,7 +70,8 @@ function writeUnits(text: string, bytes: Buffer, start: number): number {
 }
 
 function readUnits(bytes: Buffer, start: number, end: number): string {
-  const text = bytes.toString("utf8", start, end);
+  const short = end - start <= SHORT_BYTES ? asciiOf(bytes, start, end) : undefined;
+  const text = short ?? bytes.toString("utf8", start, end);
   // Only the halves of surrogate pairs are not UTF-8.
   if (!text.includes("\ufffd")) return text;
   const units: number[] = [];
@@ -65,6 +80,21 @@ function readUnits(bytes: Buffer, start: number, end: number): string {
     else units.push(byte < 0x80 ? byte : byte & (byte < 0xe0 ? 0x1f : 0x0f));
   }
   return String.fromCharCode(...units);
+}
+
+function asciiOf(bytes: Buffer, start: number, end: number): string | undefined {
+  const units: number[] = [];
+  for (let at = start; at < end; at++) {
+    const byte = bytes[at] ?? 0;
+    if (byte >= 0x80) return undefined;
+    units.push(byte);
+  }
+  return String.fromCharCode(...units);
+}
+
+function checksumOf(key: Buffer, value: Buffer): number {
+  const ofKey = key.length <= SHORT_CRC_BYTES ? crc32OfRange(key, 0, key.length) : crc32(key);
+  return crc32(value.subarray(4), ofKey);
 }
 
 function keyOf(name: Buffer): Buffer {
@@ -117,7 +147,7 @@ export class Records {
     value.writeInt32LE(record.hash, 4);
     if (key !== name) name.copy(value, value.writeUInt32LE(name.length, HEAD_BYTES));
     value.set(record.body, start);
-    value.writeUInt32LE(crc32(value.subarray(4), crc32(key)), 0);
+    value.writeUInt32LE(checksumOf(key, value), 0);
     const append = this.#highest !== undefined && key.compare(this.#highest) > 0;
     if (append) this.#highest = key;
     // `put` takes the options of `putSync`, although its type does not say so.
@@ -207,7 +237,7 @@ export class Records {
   }
 
   #decode(key: Buffer, value: Buffer): StoredRecord {
-    if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== crc32(value.subarray(4), crc32(key))) {
+    if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== checksumOf(key, value)) {
       throw new Error("a record does not have its checksum");
     }
     const start = HEAD_BYTES + (key.length > NAME_BYTES ? 4 + value.readUInt32LE(HEAD_BYTES) : 0);

@@ -1,12 +1,17 @@
 /** A table in memory whose values are strings with one character per byte. */
 
-import type { KeyRange } from "../../../shared/objects/order.js";
+import { firstOf, type KeyRange, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { type Footprint, Footprints } from "./footprint.js";
-import { OrderedMap } from "./ordered-map.js";
 import type { Table, TableView, ValueKind } from "./port.js";
 
+/** Reading or replacing a row costs a Map's lookup; only new keys touch the order. */
+interface Prefix {
+  readonly rows: Map<string, string>;
+  readonly order: SortedKeys;
+}
+
 export class RowTable implements Table<string> {
-  readonly #rows = new OrderedMap<string>();
+  readonly #prefixes = new Map<string, Prefix>();
   readonly #kind: ValueKind<string>;
   readonly #footprints = new Footprints();
   #sum = 0;
@@ -20,37 +25,41 @@ export class RowTable implements Table<string> {
   }
 
   get(prefix: string, key: string): string | undefined {
-    return this.#rows.prefix(prefix)?.items.get(key);
+    return this.#prefixes.get(prefix)?.rows.get(key);
   }
 
   set(prefix: string, key: string, value: string): boolean {
-    const items = this.#rows.prefix(prefix)?.items;
-    const before = items?.get(key);
-    this.#count(prefix, key, value, 1);
-    if (items === undefined || before === undefined) {
-      this.#rows.add(prefix, key, value);
-      return true;
+    let found = this.#prefixes.get(prefix);
+    if (found === undefined) {
+      found = { rows: new Map(), order: new SortedKeys() };
+      this.#prefixes.set(prefix, found);
     }
-    this.#count(prefix, key, before, -1);
-    items.set(key, value);
-    return false;
+    const before = found.rows.get(key);
+    this.#count(prefix, key, value, 1);
+    found.rows.set(key, value);
+    if (before === undefined) found.order.add(key);
+    else this.#count(prefix, key, before, -1);
+    return before === undefined;
   }
 
   delete(prefix: string, key: string): boolean {
-    const found = this.#rows.prefix(prefix);
-    const value = found?.items.get(key);
+    const found = this.#prefixes.get(prefix);
+    const value = found?.rows.get(key);
     if (found === undefined || value === undefined) return false;
     this.#count(prefix, key, value, -1);
-    this.#rows.delete(found, key);
+    found.rows.delete(key);
+    found.order.delete(key);
+    // A restored replica has no empty prefix either, so both keep the same order of prefixes.
+    if (found.rows.size === 0) this.#prefixes.delete(prefix);
     return true;
   }
 
   keys(prefix: string, range: KeyRange, limit: number): string[] {
-    return this.#rows.keys(prefix, range, limit);
+    return firstOf(this.#prefixes.get(prefix)?.order.within(range) ?? [], limit);
   }
 
   counts(): Map<string, number> {
-    return this.#rows.counts();
+    return new Map([...this.#prefixes].map(([prefix, { rows }]) => [prefix, rows.size]));
   }
 
   prefetch(): undefined {
@@ -59,14 +68,16 @@ export class RowTable implements Table<string> {
 
   view(): TableView {
     const { encode } = this.#kind;
-    const copies = this.#rows.copy();
+    const copies = [...this.#prefixes].map(([prefix, { rows }]) => {
+      return { prefix, keys: [...rows.keys()], values: [...rows.values()] };
+    });
     return {
-      length: this.#rows.size,
+      length: copies.reduce((sum, { keys }) => sum + keys.length, 0),
       close() {},
       *[Symbol.iterator]() {
-        for (const { prefix, keys, items } of copies) {
+        for (const { prefix, keys, values } of copies) {
           let at = 0;
-          for (const row of items) yield { prefix, key: keys[at++] ?? "", value: encode(row) };
+          for (const row of values) yield { prefix, key: keys[at++] ?? "", value: encode(row) };
         }
       },
     };

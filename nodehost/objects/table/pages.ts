@@ -1,0 +1,219 @@
+/**
+ * Small values by key, packed into sorted strings with one character per byte. A Map would hold two strings for each
+ * value, which every garbage collection visits and every load has to hash. A page has several values, and is an ordinary
+ * part of the heap. A change replaces its page.
+ *
+ *   page   entries in the order of their names, at least one
+ *   entry  name, 0, u16 length of the value, value
+ *   name   the key; each UTF-16 code unit that is not printable ASCII is written as three other characters
+ *
+ * Invariants: names sort as their keys do, and have no 0. So pages sort as their first keys do. A page is made from bytes,
+ * because V8 keeps the whole source of a sliced string alive, and may give a joined string two bytes per character.
+ */
+import { type KeyRange, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+
+/** Each change leaves a page of garbage in V8's old generation, so pages are small. */
+const PAGE_BYTES = 1_024;
+const ENTRY_BYTES_MAX = PAGE_BYTES / 2;
+/** Between a name and its value. */
+const HEAD_BYTES = 3;
+/** V8 copies a shorter slice of a string. */
+const SLICED_CHARS = 13;
+const ESCAPED = /[^ -~]/g;
+const ESCAPE = /[^ -~]{3}/g;
+
+export interface PageEntry {
+  readonly key: string;
+  readonly value: Uint8Array;
+}
+
+export class Pages {
+  readonly #pages = new SortedKeys();
+  /** Has room for a page and an entry. */
+  #buffer: Buffer | undefined;
+  /** The length of the page that `append` is filling in the buffer. */
+  #appended = 0;
+  /** No name is higher. */
+  #highest: string | undefined;
+
+  /** Only such entries may be set. */
+  static fits(key: string, valueBytes: number): boolean {
+    const room = ENTRY_BYTES_MAX - HEAD_BYTES - valueBytes;
+    return 3 * key.length <= room || nameOf(key).length <= room;
+  }
+
+  /** The bytes are valid until the next call of any method. */
+  get(key: string): Uint8Array | undefined {
+    const name = nameOf(key);
+    const page = this.#pageOf(name);
+    const at = placeOf(name, page);
+    if (!hasAt(page, at, name)) return undefined;
+    const buffer = this.#scratch();
+    return buffer.subarray(0, buffer.write(page.slice(at + name.length + HEAD_BYTES, endOf(page, at)), "latin1"));
+  }
+
+  set(key: string, value: Uint8Array): void {
+    const name = nameOf(key);
+    const page = this.#pageOf(name);
+    const at = placeOf(name, page);
+    const rest = hasAt(page, at, name) ? endOf(page, at) : at;
+    const end = at + name.length + HEAD_BYTES + value.length;
+    const buffer = this.#scratch();
+    buffer.copyWithin(end, rest, buffer.write(page, "latin1"));
+    writeEntry(buffer, at, name, value);
+    this.#replace(page, end + page.length - rest);
+    if (this.#highest === undefined || name > this.#highest) this.#highest = name;
+  }
+
+  /** Like `set`, but much faster. Returns false, and does nothing, unless the key is above all that were ever set. */
+  append(key: string, value: Uint8Array): boolean {
+    const name = nameOf(key);
+    if (this.#highest !== undefined && name <= this.#highest) return false;
+    if (this.#appended + name.length + HEAD_BYTES + value.length > PAGE_BYTES) this.#endAppending();
+    this.#appended = writeEntry(this.#scratch(), this.#appended, name, value);
+    this.#highest = name;
+    return true;
+  }
+
+  delete(key: string): void {
+    const name = nameOf(key);
+    const page = this.#pageOf(name);
+    const at = placeOf(name, page);
+    if (!hasAt(page, at, name)) return;
+    const [buffer, rest] = [this.#scratch(), endOf(page, at)];
+    buffer.copyWithin(at, rest, buffer.write(page, "latin1"));
+    this.#replace(page, at + page.length - rest);
+  }
+
+  /** The pages must not change during the iteration. */
+  *keys({ from = "", to, reverse = false }: KeyRange): Generator<string> {
+    const range = { from: this.#pageOf(nameOf(from)), to: to === undefined ? undefined : nameOf(to), reverse };
+    for (const page of this.#pages.within(range)) {
+      const keys = entriesOf(page, this.#scratch()).map(({ key }) => key);
+      for (const key of reverse ? keys.reverse() : keys) if (key >= from && (to === undefined || key < to)) yield key;
+    }
+  }
+
+  /** The entries as they are now, in order and page by page. Their values are valid until the next step. */
+  view(): Iterable<readonly PageEntry[]> {
+    this.#endAppending();
+    const pages = this.#pages.toArray();
+    return {
+      *[Symbol.iterator]() {
+        const buffer = Buffer.allocUnsafe(PAGE_BYTES);
+        for (const page of pages) yield entriesOf(page, buffer);
+      },
+    };
+  }
+
+  #scratch(): Buffer {
+    this.#buffer ??= Buffer.allocUnsafeSlow(PAGE_BYTES + ENTRY_BYTES_MAX);
+    return this.#buffer;
+  }
+
+  #endAppending(): void {
+    if (this.#appended > 0) this.#replace("", this.#appended);
+    this.#appended = 0;
+  }
+
+  /** The page in which the name is or belongs; empty if there are no pages. */
+  #pageOf(name: string): string {
+    this.#endAppending();
+    return this.#pages.floor(`${name}\u0001`) ?? "";
+  }
+
+  /** Replaces a page, or none if it is empty, with the entries at the beginning of the buffer. */
+  #replace(old: string, length: number): void {
+    const buffer = this.#scratch();
+    if (old !== "" && length > 0 && length <= PAGE_BYTES) {
+      this.#pages.replace(old, buffer.toString("latin1", 0, length));
+      return;
+    }
+    if (old !== "") this.#pages.delete(old);
+    const middle = length > PAGE_BYTES ? middleOf(buffer.toString("latin1", 0, length)) : 0;
+    if (middle > 0) this.#pages.add(buffer.toString("latin1", 0, middle));
+    if (length > middle) this.#pages.add(buffer.toString("latin1", middle, length));
+  }
+}
+
+function nameOf(key: string): string {
+  return key.replace(ESCAPED, escapeUnit);
+}
+
+/** The first character sorts before or after printable ASCII, as the code unit does. */
+function escapeUnit(character: string): string {
+  const unit = character.charCodeAt(0);
+  return String.fromCharCode(unit < 0x20 ? 4 : 0x80 | (unit >> 14), 0x80 | ((unit >> 7) & 0x7f), 0x80 | (unit & 0x7f));
+}
+
+function unescapeUnit(text: string): string {
+  return String.fromCharCode(
+    ((text.charCodeAt(0) & 3) << 14) | ((text.charCodeAt(1) & 0x7f) << 7) | (text.charCodeAt(2) & 0x7f),
+  );
+}
+
+/** Returns the end of the entry. */
+function writeEntry(buffer: Buffer, at: number, name: string, value: Uint8Array): number {
+  const head = at + name.length;
+  for (let i = 0; i < name.length; i++) buffer[at + i] = name.charCodeAt(i);
+  buffer[head] = 0;
+  buffer[head + 1] = value.length & 0xff;
+  buffer[head + 2] = value.length >> 8;
+  buffer.set(value, head + HEAD_BYTES);
+  return head + HEAD_BYTES + value.length;
+}
+
+/** The end of the name of the entry that begins at `at`. */
+function headOf(page: string, at: number): number {
+  let head = at;
+  while (page.charCodeAt(head) !== 0) head += 1;
+  return head;
+}
+
+function endOf(page: string, at: number): number {
+  const head = headOf(page, at);
+  return head + HEAD_BYTES + page.charCodeAt(head + 1) + (page.charCodeAt(head + 2) << 8);
+}
+
+/** Negative if the name of the entry is lower than `name`. */
+function compareAt(page: string, at: number, name: string): number {
+  for (let i = 0; i < name.length; i++) {
+    const difference = page.charCodeAt(at + i) - name.charCodeAt(i);
+    if (difference !== 0) return difference;
+  }
+  return page.charCodeAt(at + name.length);
+}
+
+function hasAt(page: string, at: number, name: string): boolean {
+  return at < page.length && compareAt(page, at, name) === 0;
+}
+
+/** The beginning of the first entry whose name is not lower, or else the end of the page. */
+function placeOf(name: string, page: string): number {
+  let at = 0;
+  while (at < page.length && compareAt(page, at, name) < 0) at = endOf(page, at);
+  return at;
+}
+
+/** Divides entries that overfill a page by less than one entry into two parts that fit. */
+function middleOf(entries: string): number {
+  let at = 0;
+  while (at < entries.length / 3) at = endOf(entries, at);
+  return at;
+}
+
+/** The values are views of the buffer. */
+function entriesOf(page: string, buffer: Buffer): PageEntry[] {
+  const entries: PageEntry[] = [];
+  const { buffer: memory, byteOffset } = buffer;
+  buffer.write(page, "latin1");
+  for (let at = 0; at < page.length; ) {
+    const head = headOf(page, at);
+    const end = endOf(page, head);
+    const name = head - at < SLICED_CHARS ? page.slice(at, head) : buffer.toString("latin1", at, head);
+    const value = new Uint8Array(memory, byteOffset + head + HEAD_BYTES, end - head - HEAD_BYTES);
+    entries.push({ key: name.replace(ESCAPE, unescapeUnit), value });
+    at = end;
+  }
+  return entries;
+}
