@@ -14,13 +14,16 @@ export class SortedKeys {
 
   /** The key must be new. */
   add(key: string): void {
-    const at = this.#chunkOf(key);
-    const chunk = this.#chunks[at];
-    if (chunk === undefined) {
+    const last = this.#chunks.at(-1)?.at(-1);
+    if (last === undefined) {
       this.#chunks.push([key]);
       return;
     }
-    chunk.splice(placeOf(key, chunk), 0, key);
+    // Keys often rise, as in a snapshot or a collection.
+    const at = last < key ? this.#chunks.length - 1 : this.#chunkOf(key);
+    const chunk = this.#chunks[at] ?? [];
+    if (last < key) chunk.push(key);
+    else chunk.splice(placeOf(key, chunk), 0, key);
     if (chunk.length > CHUNK_KEYS_MAX) this.#chunks.splice(at + 1, 0, chunk.splice(CHUNK_KEYS_MAX / 2));
   }
 

@@ -136,7 +136,7 @@ export async function closeHost(host: NodeHost, env: Env, limits: { rttMs: numbe
 }
 
 function refuseMasterData(host: NodeHost, directory: string): void {
-  const { logInfo } = host.getNodeHostInfo();
+  const { logInfo } = host.getNodeHostInfo({ skipStateHash: true });
   if (!logInfo.some(({ shardId }) => shardId === MASTER_SHARD)) return;
   throw new OpError("DL_ERR_HOST_MISMATCH", `${directory} is the directory of a master`);
 }

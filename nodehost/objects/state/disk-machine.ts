@@ -17,7 +17,7 @@ import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
 import type { MachineOptions, MachineView, SnapshotParts } from "./snapshot.js";
 import { isRetired } from "./split.js";
-import { hashOfObject, latin1Of, objectKind, ROW_KIND, readEncodedObject, type Stored } from "./stored-object.js";
+import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
 
 /** Changes are written when their memory reaches this, so that one transaction blocks this thread only briefly. */
 const WRITE_BYTES = 2 * 1024 * 1024;
@@ -210,8 +210,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 }
 
 function loadersOf({ objects, rows }: Opened["tables"]): Pick<SnapshotParts, "object" | "row"> {
+  const readObject = encodedObjectReader();
   return {
-    object: (r, _, content) => objects.load(readEncodedObject(r, content), hashOfObject(content)),
+    object: (r, _, content) => objects.load(readObject(r, content), hashOfObject(content)),
     row(r) {
       const row = { prefix: r.text(), key: r.text(), value: r.blob() };
       rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));

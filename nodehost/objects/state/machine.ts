@@ -67,7 +67,7 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
-import { readEncodedObject, Stored } from "./stored-object.js";
+import { encodedObjectReader, Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
@@ -705,9 +705,10 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
     const { objects, rows } = this.memory;
+    const readObject = encodedObjectReader();
     await this.recoverInto({ objects, rows }, source, signal, {
       object(r, _, content) {
-        const object = readEncodedObject(r, content);
+        const object = readObject(r, content);
         objects.load(object, object.leastHeapBytes);
       },
       row(r) {

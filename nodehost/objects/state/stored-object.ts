@@ -108,14 +108,21 @@ export interface EncodedObject extends Entry<Uint8Array> {
   readonly leastHeapBytes: number;
 }
 
-/** Like `readObject`, and refuses the same input, but makes no state. The value is the body. `r` reads `content`. */
-export function readEncodedObject(r: ValueReader, content: Uint8Array): EncodedObject {
-  const [prefix, key, value] = [r.text(), r.text(), content.subarray(r.offset)];
-  for (let numbers = 3; numbers > 0; numbers--) r.varint();
-  const stateBytes = skipTree(r);
-  const refsBytes = content.length - r.offset;
-  if (refsBytes > 0) readRefs(r);
-  return { prefix, key, value, leastHeapBytes: STORED_BYTES + stateBytes + refsBytes };
+/**
+ * Returns a function like `readObject`, which refuses the same input but makes no state. The value is the body. `r` reads
+ * `content`. Objects of one type that follow each other share its string.
+ */
+export function encodedObjectReader(): (r: ValueReader, content: Uint8Array) => EncodedObject {
+  let prefix = "";
+  return (r, content) => {
+    if (!r.skips(prefix)) prefix = r.text();
+    const [key, value] = [r.text(), content.subarray(r.offset)];
+    for (let numbers = 3; numbers > 0; numbers--) r.varint();
+    const stateBytes = skipTree(r);
+    const refsBytes = content.length - r.offset;
+    if (refsBytes > 0) readRefs(r);
+    return { prefix, key, value, leastHeapBytes: STORED_BYTES + stateBytes + refsBytes };
+  };
 }
 
 /** Takes the bytes of `writeObject`. */

@@ -104,6 +104,21 @@ test("a scan of far more objects than the cache holds leaves the hot ones decode
   assert.ok(cache.bytes <= MIB);
 });
 
+test("a cache with room keeps few objects that come once, and all that come again", () => {
+  const { table, calls, cache } = open(1_024 * MIB);
+  const keys = times(60_000, String);
+  for (const key of keys) put(table, key, { key });
+  const bytesOfFirstUse = cache.bytes;
+  for (let round = 0; round < 2; round++) {
+    calls.decode = 0;
+    for (const key of keys) table.get("a", key);
+  }
+  assert.ok(
+    calls.decode === 0 && cache.bytes > 3 * bytesOfFirstUse,
+    `${calls.decode} ${cache.bytes} ${bytesOfFirstUse}`,
+  );
+});
+
 test("objects that are not used are encoded within two minutes, and a smaller budget is met in steps", () => {
   const { table, cache } = open(200 * MIB);
   for (let n = 0; n < 300; n++) put(table, `${n}`, { items: times(1_000, (i) => ({ i })) });

@@ -137,7 +137,16 @@ export class Pages {
 }
 
 function nameOf(key: string): string {
-  return key.replace(ESCAPED, escapeUnit);
+  return isPrintable(key) ? key : key.replace(ESCAPED, escapeUnit);
+}
+
+/** A loop is faster than a regular expression for keys of the usual length. */
+function isPrintable(text: string): boolean {
+  for (let i = 0; i < text.length; i++) {
+    const unit = text.charCodeAt(i);
+    if (unit < 0x20 || unit > 0x7e) return false;
+  }
+  return true;
 }
 
 /** The first character sorts before or after printable ASCII, as the code unit does. */
@@ -212,7 +221,7 @@ function entriesOf(page: string, buffer: Buffer): PageEntry[] {
     const end = endOf(page, head);
     const name = head - at < SLICED_CHARS ? page.slice(at, head) : buffer.toString("latin1", at, head);
     const value = new Uint8Array(memory, byteOffset + head + HEAD_BYTES, end - head - HEAD_BYTES);
-    entries.push({ key: name.replace(ESCAPE, unescapeUnit), value });
+    entries.push({ key: isPrintable(name) ? name : name.replace(ESCAPE, unescapeUnit), value });
     at = end;
   }
   return entries;

@@ -1,14 +1,20 @@
 /**
- * The decoded values that tables keep, within one budget. While the cache has room it keeps every value, and later
+ * The decoded values that tables keep, within one budget. While the cache has room it keeps new values, and later
  * evicts those that were not used lately (CLOCK). Once it is full, a new value is on trial: it stays long enough for
- * the command that needs it, and only a few are then kept (bimodal insertion). So a scan leaves the hot values in the
- * cache, and most values of a random access die in V8's young generation.
+ * the command that needs it, and only a few are then kept (bimodal insertion). Once it has many values, so is a small
+ * one whose key has not come lately. So a scan or an import leaves the hot values in the cache and takes little memory,
+ * and most values of a random access die in V8's young generation.
  *
  * Invariant: the slot that was added last stays at least until the next one comes, whatever the budget.
  */
+import { mix32 } from "../../../shared/codec/mix.js";
 
 /** More small values would lengthen every garbage collection, and decoding one again is cheap. */
 const KEPT_SLOTS_MAX = 128 * 1024;
+/** Beyond this number of slots, a small value is kept only when its key comes again. */
+const MANY_SLOTS = 8 * 1024;
+/** For that each key sets one bit of this many bytes. The bits are cleared when as many keys have come. */
+const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /** Limits of the slots on trial: their number, and their share of the budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
 /** The share of the slots that are kept after their trial, although the cache is full. */
@@ -24,6 +30,7 @@ const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
 /** One key of a table. */
 export abstract class CachedSlot {
+  abstract readonly key: string;
   /** Each use adds one. */
   uses = 0;
   /** The remaining fields belong to the cache. */
@@ -73,6 +80,8 @@ export class SlotCache {
   bytesMax: number;
   readonly #kept = new Queue();
   readonly #trial = new Queue();
+  #recent = new Uint8Array(0);
+  #recentKeys = 0;
   #choice = 0;
   #tidyCalls = 0;
   /** The kept slots that the present round of `tidy` has yet to look at. */
@@ -90,7 +99,8 @@ export class SlotCache {
   add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
     const before = this.bytes;
-    if (wasKept || this.#hasRoom(roughBytes)) this.#kept.push(slot, slot.weigh());
+    const isKept = wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#comesAgain(slot)));
+    if (isKept) this.#kept.push(slot, slot.weigh());
     // A few bytes can decode to a large tree. Then the kept slots have shown that.
     else trial.push(slot, Math.max(roughBytes, Math.floor(this.#kept.bytes / Math.max(1, this.#kept.length))));
     for (let oldest = trial.oldest; oldest !== undefined && oldest !== slot; oldest = trial.oldest) {
@@ -142,10 +152,27 @@ export class SlotCache {
     return this.#kept.length < KEPT_SLOTS_MAX && this.#kept.bytes + bytes <= (1 - TRIAL.share) * this.bytesMax;
   }
 
+  #takesAny(bytes: number): boolean {
+    return this.#kept.length < MANY_SLOTS || bytes >= LARGE_BYTES;
+  }
+
+  /** Also remembers the key. A slot that has a weight has only left the cache for a change, which is no second use. */
+  #comesAgain({ key, bytes }: CachedSlot): boolean {
+    if (bytes > 0) return false;
+    let hash = 0;
+    for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
+    hash = mix32(hash);
+    if (this.#recentKeys++ % RECENT_KEYS === 0) this.#recent = new Uint8Array(RECENT_KEYS);
+    const [at, bit] = [(hash >>> 3) % RECENT_KEYS, 1 << (hash & 7)];
+    const bits = this.#recent[at] ?? 0;
+    this.#recent[at] = bits | bit;
+    return (bits & bit) !== 0;
+  }
+
   #endTrial(slot: CachedSlot): void {
     this.#choice = (this.#choice + GOLDEN_RATIO) % 1;
     const isHot = slot.uses >= (slot.bytes < LARGE_BYTES ? HOT_USES : 1);
-    const isKept = isHot || this.#choice < KEPT_SHARE || this.#hasRoom(slot.bytes);
+    const isKept = isHot || this.#choice < KEPT_SHARE || (this.#hasRoom(slot.bytes) && this.#takesAny(slot.bytes));
     if (!isKept) {
       this.#evict(slot);
       return;

@@ -66,7 +66,9 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
         const { replicaId, target } = action;
         const last = ledger.stats(target, shardId, replicaId)?.lastIndex ?? 0;
         const floor = ledger.commitBefore(shardId, blindMs) - system.options.catchUpEntries;
-        if (last < floor && system.awaySince(system.numberOf(target)) === undefined) {
+        const number = system.numberOf(target);
+        const wasJustWiped = system.world.nowMs - (system.wipedMs.get(number) ?? -Infinity) < blindMs;
+        if (last < floor && system.awaySince(number) === undefined && !wasJustWiped) {
           fail(`M4: ${textOfRequest(request)}, which is at ${last}, ${floor} is the least`);
         }
       }
