@@ -32,8 +32,9 @@ test("image: a leader that has stepped down stays the last one until a successor
   assert.deepEqual([image.leaderOf(1, () => true), ...last()], [undefined, "h1", 2]);
   report("h2", 3, true);
   assert.deepEqual(last(), ["h2", 3]);
-  report("h2", 4, false);
-  for (const hostId of ["h1", "h2"]) image.onReport(info(hostId, 5, { logInfoIncluded: true }));
+  image.onReport(info("h2", 5, { logInfoIncluded: true }));
+  assert.deepEqual(last(), ["h2", 3], "its host has lost the replica");
+  image.onReport(info("h1", 5, { logInfoIncluded: true }));
   assert.equal(image.lastLeaderOf(1), undefined, "no host has the shard any more");
 });
 

@@ -70,7 +70,7 @@ export interface ObservationView {
   dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined;
   /** Considers only hosts that `fresh` accepts. */
   leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined;
-  /** The last reported leader, even if its host is silent or it has stepped down. Only leaders report sizes. */
+  /** The last reported leader, even if its host is silent or it leads no more. Only leaders report sizes. */
   lastLeaderOf(shardId: ShardId): LeaderClaim | undefined;
 }
 
@@ -102,7 +102,7 @@ export class ObservationImage implements ObservationView {
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
   readonly #crowded = new Set<ShardId>();
-  /** Leaders that have stepped down, until a successor reports. */
+  /** Leaders that have stepped down or ended, until a successor reports. */
   readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
   #highestReplicaId = 0;
   readonly #heardMs: number;
@@ -144,11 +144,19 @@ export class ObservationImage implements ObservationView {
   }
 
   #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
-    const { shardId } = row;
-    if (was === undefined || !saysTheSame(was, row, this.#heardMs)) this.#changed.add(shardId);
-    if (row.isLeader) this.#formerLeaders.delete(shardId);
-    else if (was?.isLeader === true && this.leaderOf(shardId, (other) => other !== hostId) === undefined)
-      this.#formerLeaders.set(shardId, { hostId, info: was, membership: was.membership });
+    if (was === undefined || !saysTheSame(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+    if (row.isLeader) this.#formerLeaders.delete(row.shardId);
+    else if (was !== undefined) this.#keepIfLastLeader(hostId, was);
+  }
+
+  #noteGone(hostId: HostId, was: ClusterInfo): void {
+    this.#changed.add(was.shardId);
+    this.#keepIfLastLeader(hostId, was);
+  }
+
+  #keepIfLastLeader(hostId: HostId, info: ClusterInfo): void {
+    if (info.isLeader && this.leaderOf(info.shardId, (other) => other !== hostId) === undefined)
+      this.#formerLeaders.set(info.shardId, { hostId, info, membership: info.membership });
   }
 
   get highestReplicaId(): ReplicaId {
@@ -174,7 +182,7 @@ export class ObservationImage implements ObservationView {
       }
       if (replica.replicaId > this.#highestReplicaId) this.#highestReplicaId = replica.replicaId;
     }
-    for (const shardId of before?.byShard.keys() ?? []) if (!byShard.has(shardId)) this.#changed.add(shardId);
+    for (const was of before?.byShard.values() ?? []) if (!byShard.has(was.shardId)) this.#noteGone(info.hostId, was);
     const stored = this.#stored(info, before);
     const logSum = info.logInfoIncluded ? logSumOf(info.logInfo) : (before?.logSum ?? 0);
     const { clusterInfo: _rows, logInfo: _log, logInfoIncluded: _included, ...own } = info;
@@ -220,7 +228,7 @@ export class ObservationImage implements ObservationView {
       image.byShard.delete(row.shardId);
       image.sums.remove(row);
       touched.add(row.shardId);
-      this.#changed.add(row.shardId);
+      this.#noteGone(info.hostId, row);
     };
     for (const { shardId, replicaId } of delta.gone) {
       const row = image.byShard.get(shardId);

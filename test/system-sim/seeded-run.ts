@@ -265,8 +265,8 @@ export class SystemRun {
     // Masters can see the leftovers of a missing host only after it has returned.
     await this.#until(() => this.#whyNotBack() || (records(this) ? "" : "V1: no master leads"), limitMs);
     const short = this.#free();
-    // Until the masters have heard of the room, they may still begin to relieve a host.
-    if (system.sizes !== undefined) await world.run(10 * timing.reportIntervalMs);
+    // Until the masters have heard of a host's return or of its room, they may still begin to repair or relieve it.
+    await world.run(10 * timing.reportIntervalMs);
     await this.#until(() => whyNotWhole(this), limitMs);
     clients.stop();
     this.keyspace?.stop();

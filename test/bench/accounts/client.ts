@@ -46,7 +46,7 @@ async function load(driver: Driver, { operation, callers, forMs }: Request & { t
   await Promise.all(Array.from({ length: callers }, caller));
   const tookMs = performance.now() - startMs;
   const calls = histogram.totalCount;
-  if (operation !== "read") {
+  if (operation !== "read" && operation !== "find") {
     deposits.acknowledged += calls;
     deposits.failed += failed;
   }

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { ObjectClient } from "../../../nodehost/objects.js";
 import { eventually } from "../../kit/wait.js";
+import { recordOf } from "../steady/subject.js";
 import { httpCall } from "./http-call.js";
 import { ACCOUNTS, type Access, type Call, type Driver, type Operation, sumOver } from "./plan.js";
 
@@ -18,6 +19,16 @@ interface Account {
 }
 
 export const KV_SHARDS = 6;
+/** The counts are multiples of `ACCOUNTS`. */
+const DATA = {
+  warm: { count: 100_000, stateOf: recordOf },
+  large: { count: 2_000, stateOf: () => ({ balance: 0, notes: Array.from({ length: 100 }, (_, id) => noteOf(id)) }) },
+  find: { count: 20_000, stateOf: recordOf },
+};
+const noteOf = (id: number) => ({ id, text: `note ${id}`.padEnd(1_000, ".") });
+/** A prime, so that the calls reach all objects. */
+const STRIDE = 7_919;
+const FOUND = 50;
 const KEYS = Array.from({ length: ACCOUNTS }, (_, account) => `a${account}`);
 
 /** The URL of an export of the package in the folder `home`, such as "drumline/objects". */
@@ -35,7 +46,8 @@ export async function drumlineDriver({ home, hosts, http }: Access & { kind: "dr
     if (operation === "read") return (account) => at(account).balance();
     if (operation === "http") return httpCall(http);
     if (operation === "kv") return kvCall(home, hosts, sums);
-    return (account) => at(account).deposit(1);
+    if (operation === "write") return (account) => at(account).deposit(1);
+    return dataCall(client, operation, sums);
   };
   const calls = new Map<Operation, Call>();
   return {
@@ -44,8 +56,35 @@ export async function drumlineDriver({ home, hosts, http }: Access & { kind: "dr
       calls.set(operation, call);
       return call;
     },
-    sum: async () => (await Promise.all(sums.map((sum) => sum()))).reduce((all, one) => all + one),
+    async sum() {
+      let all = 0;
+      for (const sum of sums) all += await sum();
+      return all;
+    },
   };
+}
+
+/** Imports the objects of a row, whose type has the name of the operation. */
+async function dataCall(client: ObjectClient, type: keyof typeof DATA, sums: (() => Promise<number>)[]): Promise<Call> {
+  const { count, stateOf } = DATA[type];
+  function* records() {
+    for (let number = 0; number < count; number++) yield { type, key: `a${number}`, state: stateOf(number) };
+  }
+  await client.import(records());
+  let last = 0;
+  const next = (): number => {
+    last = (last + STRIDE) % count;
+    return last;
+  };
+  if (type === "find") {
+    return async () => {
+      const options = { from: recordOf(next()).since, limit: FOUND, query: "balance" };
+      for await (const _ of client.find(type, "since", options));
+    };
+  }
+  const at = (number: number): Account => client.object(type, `a${number}`) as unknown as Account;
+  for (let first = 0; first < count; first += ACCOUNTS) sums.push(() => sumOver((n) => at(first + n).balance()));
+  return () => at(next()).deposit(1);
 }
 
 /** The length of a key's value is the balance. */

@@ -31,6 +31,18 @@ export const Account = defineObject("account", {
 });
 `;
 
+/** For the rows with more data. */
+const MORE_TYPES = `
+const deposits = {
+  initial: () => ({ balance: 0 }),
+  commands: { deposit: ({ state }, amount) => (state.balance += amount) },
+  queries: { balance: ({ state }) => state.balance },
+};
+export const Warm = defineObject("warm", deposits);
+export const Large = defineObject("large", deposits);
+export const Found = defineObject("find", { ...deposits, indexes: { since: (state) => state.since } });
+`;
+
 /** `home` is the folder of a package, or of a built checkout. Without `shards` the keyspace has the default number. */
 export function drumline(name: string, home: string, shards?: number | "auto"): System {
   return { name, start: (directory, defer) => start(home, shards, directory, defer) };
@@ -78,7 +90,7 @@ async function start(
   defer: Defer,
 ): Promise<Servers> {
   const module = join(directory, "accounts.mjs");
-  await writeFile(module, application(home));
+  await writeFile(module, application(home) + MORE_TYPES);
   const httpPorts = await freePortTriples(3);
   const cluster = new LocalCluster({
     directory,

@@ -34,7 +34,7 @@ function mistake({ against, rows, blocks }: Flags): string | undefined {
 
 const flags = read<Flags>(
   command("bench -- paired", "This build against another one, with the error of each ratio")
-    .requiredOption("--against <build>", "a built checkout, or the commit of a release from 0.2 on, such as ef507d80")
+    .requiredOption("--against <build>", "a built checkout, or the commit of a release from 0.3 on, such as ef507d80")
     .option("--rows <ids>", "these rows of the accounts", (text) => text.split(","), DEFAULT_IDS)
     .option("--shards <n>", "of the keyspace; default: as keyspace create chooses", positive)
     .option("--repeat <n>", "times that both are started anew", positive, 2)

@@ -2,8 +2,11 @@
 
 export const ACCOUNTS = 1_000;
 
-/** `kv` appends a byte to the account's key, as a raw command. */
-export type Operation = "write" | "read" | "http" | "kv";
+/**
+ * `kv` appends a byte to the account's key, as a raw command. `warm` deposits on 100,000 user records, and `large` on
+ * 2,000 objects of 100 kB. `find` reads a page of an index, with a query of each object.
+ */
+export type Operation = "write" | "read" | "http" | "kv" | "warm" | "large" | "find";
 
 /** How a client process reaches its servers. */
 export type Access =

@@ -5,6 +5,8 @@ export const ROWS: readonly Row[] = [
   ...[256, 64, 1].map((callers): Row => ({ id: `writes-${callers}`, operation: "write", callers })),
   ...[256, 64, 1].map((callers): Row => ({ id: `reads-${callers}`, operation: "read", callers })),
   ...(["http", "kv"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),
+  ...(["warm", "large"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),
+  { id: "find", operation: "find", callers: 16 },
   { id: "kill", operation: "write", callers: 64, kills: true },
 ];
 
