@@ -128,10 +128,10 @@ const SLICE_BYTES = 256 * 1024;
 /** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
 const WORK_HEAP_BYTES = 300;
 /**
- * Applying an outcome takes as long as loading this many bytes of a snapshot. That lies between the time for an object
- * that is in use, and the time for one that has to be decoded and encoded.
+ * The weight of an outcome in the log besides its bytes, and the further weight if its object had to be decoded or made.
+ * Such an outcome takes ten times as long to apply. Higher weights would shorten restarts, and cost more snapshots.
  */
-const OUTCOME_REPLAY_BYTES = 1_024;
+const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
 /** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {
@@ -271,7 +271,7 @@ export abstract class ShardMachine {
   }
 
   [REPLAY_BYTES](): number {
-    return this.#replayBytes;
+    return this.#replayBytes + this.#memory.objects.coldChanges * REPLAY.coldBytes;
   }
 
   [SPLIT_LOAD](): SplitLoad {
@@ -368,7 +368,7 @@ export abstract class ShardMachine {
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     const entry = new EntryReader(r, this.#index, kind, this.#shared);
     const refused: number[] = [];
-    this.#replayBytes += entry.count * OUTCOME_REPLAY_BYTES;
+    this.#replayBytes += entry.count * REPLAY.outcomeBytes;
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
@@ -631,6 +631,7 @@ export abstract class ShardMachine {
   }
 
   protected clear(): void {
+    this.#replayBytes = this[REPLAY_BYTES]();
     this.#memory.objects.release();
     this.#memory = memoryTables(this.#cache, this.#options.giveWay);
     this.#data = this.#dataIn(this.#memory);

@@ -90,6 +90,7 @@ test("loading, saving and hashing decode nothing, and an object in use is not en
   assert.deepEqual(calls, { decode: 0, encode: 0 });
   for (let n = 0; n < 1_000; n++) put(table, "7", { n, was: table.get("a", "7")?.revision }, 10 + 4 * n);
   assert.ok(calls.decode === 1 && calls.encode <= 20, JSON.stringify(calls));
+  assert.equal(table.coldChanges, 1);
 });
 
 test("a scan of far more objects than the cache holds leaves the hot ones decoded", () => {

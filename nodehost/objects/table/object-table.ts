@@ -176,6 +176,8 @@ class Slot<Value> extends CachedSlot {
 }
 
 export class ObjectTable<Value> implements Table<Value> {
+  /** Counts new values, and the first change of each value after its decoding. */
+  coldChanges = 0;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #footprints = new Footprints();
   readonly #kind: ObjectKind<Value>;
@@ -222,6 +224,7 @@ export class ObjectTable<Value> implements Table<Value> {
       before.body = undefined;
       before.hasChanged = true;
       before.uses += 1;
+      if (!hasChanged) this.coldChanges += 1;
       if (isPaged && !hasChanged) before.writeThrough(size);
       if (Math.abs(size - before.measuredSize) > before.allowance) this.#cache.reweigh(before);
       else if (body !== undefined) this.#cache.lighten(before, body.length);
@@ -231,6 +234,7 @@ export class ObjectTable<Value> implements Table<Value> {
     const slot = new Slot(found, key, value, false);
     found.items.set(key, slot);
     slot.hasChanged = true;
+    this.coldChanges += 1;
     if (!slot.writeThrough(size)) slot.count(size);
     found.addKey(key, slot.isPaged);
     this.#cache.add(slot, SLOT_BYTES + roughHeapOf(size));

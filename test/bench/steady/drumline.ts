@@ -97,18 +97,19 @@ async function snapshot(cluster: LocalCluster): Promise<void> {
       });
     await Promise.all(shards.map(request)).finally(() => host.close());
   };
-  await Promise.all(cluster.hosts.map(save));
+  await Promise.all(cluster.liveHosts.map(save));
 }
 
 async function split({ control }: LocalCluster): Promise<void> {
-  const [shard = assert.fail()] = (await control.keyspace("main")).shards;
-  const { operationId } = await control.splitShard(shard.shardId, { allowPause: true });
+  // The oldest shard is not the half of an earlier split.
+  const shardId = Math.min(...(await control.keyspace("main")).shards.map((shard) => shard.shardId));
+  const { operationId } = await control.splitShard(shardId, { allowPause: true });
   const { state, detail } = await control.waitForOperation(operationId, PATIENT);
   assert.equal(state, "done", detail);
 }
 
 async function restartEach(cluster: LocalCluster): Promise<void> {
-  for (const host of cluster.hosts) {
+  for (const host of cluster.liveHosts) {
     await host.process.stop();
     await cluster.restartHost(host);
     await until(async () => (await fetch(`http://${host.httpAddress}/readyz`)).ok);
@@ -117,14 +118,17 @@ async function restartEach(cluster: LocalCluster): Promise<void> {
 
 /** From the death of a host, through the elections, until the masters know of the loss. */
 async function failover({ hosts, control }: LocalCluster): Promise<void> {
-  await hosts[HOSTS - 1]?.process.kill();
-  await until(async () => (await control.hosts(PATIENT)).some(({ state }) => state === "down"));
+  const lost = hosts.at(-1) ?? assert.fail();
+  await lost.process.kill();
+  const isDown = async () =>
+    (await control.hosts(PATIENT)).find(({ hostId }) => hostId === lost.hostId)?.state === "down";
+  await until(isDown);
 }
 
 /** From the start of a new host, until it is a voter of every shard. */
 async function repair(cluster: LocalCluster, begin: Begin): Promise<void> {
   const { hosts, control } = cluster;
-  const lost = hosts[HOSTS - 1] ?? assert.fail();
+  const lost = hosts.at(-1) ?? assert.fail();
   await failover(cluster);
   const live = new Set((await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
   await begin();

@@ -17,6 +17,7 @@ interface Flags {
   readonly objects: number;
   readonly rate: number;
   readonly seconds: number;
+  readonly repeat: number;
   readonly build?: string;
   readonly dir: string;
 }
@@ -32,19 +33,20 @@ const flags = read<Flags>(
     .option("--objects <n>", "number of accounts", positive, 1_000_000)
     .option("--rate <n>", "calls a second", positive, 1_000)
     .option("--seconds <n>", "length of the rest", positive, 10)
+    .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
     .option("--build <build>", "measure the servers of a built checkout or a release, such as 5b8cd093")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   ({ rows, systems }) => problemOf("--rows", rows, WORK) ?? problemOf("--systems", systems, SYSTEMS),
 );
 
-function report({ phases, maximum, memoryMiB, restartMs }: Figures): string {
+function report({ phases, maximum, memoryMiB, restartsMs }: Figures): string {
   const rows = phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
     return [name, ...[tookMs / 1_000, p50Ms, p99Ms, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
   });
   return [
     aligned([["during", "seconds", "median", "p99", "longest call", "own stop", "collection", "failed"], ...rows]),
     `${shown(maximum)} writes a second at most; ${shown(memoryMiB)} MiB of private memory in the largest server`,
-    `${shown(restartMs / 1_000)} s from a start after a kill until all data answers`,
+    `${restartsMs.map((ms) => shown(ms / 1_000)).join(", ")} s from a start after a kill until all data answers`,
   ].join("\n");
 }
 
@@ -55,6 +57,7 @@ for (const system of flags.systems) {
   const start = (place: Place) => (system === "valkey" ? startValkey(place) : startDrumline(home, system, place));
   const figures = await measureSteady(start, {
     work: flags.rows,
+    rounds: flags.repeat,
     objects: flags.objects,
     rate: flags.rate,
     restMs: 1_000 * flags.seconds,

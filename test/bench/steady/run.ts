@@ -13,6 +13,7 @@ import { type Begin, type Place, type Subject, WORK, type Work } from "./subject
 
 export interface SteadyOptions {
   readonly work: readonly Work[];
+  readonly rounds: number;
   readonly objects: number;
   /** Calls a second. */
   readonly rate: number;
@@ -31,7 +32,7 @@ export interface Figures {
   /** Writes a second of `CALLERS` callers on all keys, and the private memory of the largest server afterwards. */
   readonly maximum: number;
   readonly memoryMiB: number;
-  readonly restartMs: number;
+  readonly restartsMs: readonly number[];
 }
 
 const CALLERS = 256;
@@ -68,14 +69,20 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
   await accounts.depositFor(WARMUP_MS);
   const maximum = await accounts.depositFor(MAXIMUM_MS);
   const memoryMiB = Math.max(...subject.pids().map(privateMiB));
-  const phases = await underLoad(subject, accounts, directory, options);
-  note("restart");
-  const restart = await subject.kill();
-  const beganMs = performance.now();
-  await restart();
-  const restartMs = performance.now() - beganMs;
+  const phases: Phase[] = [];
+  const restartsMs: number[] = [];
+  for (let round = 0; round < options.rounds; round++) {
+    // The restart has left the code cold.
+    if (round > 0) await accounts.depositFor(WARMUP_MS);
+    phases.push(...(await underLoad(subject, accounts, directory, options)));
+    note("restart");
+    const restart = await subject.kill();
+    const beganMs = performance.now();
+    await restart();
+    restartsMs.push(performance.now() - beganMs);
+  }
   await accounts.check();
-  return { phases, maximum, memoryMiB, restartMs };
+  return { phases, maximum, memoryMiB, restartsMs };
 }
 
 async function underLoad(subject: Subject, accounts: Accounts, directory: string, options: SteadyOptions) {

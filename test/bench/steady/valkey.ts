@@ -1,6 +1,7 @@
 /** Valkey with two replicas, which keeps each record as a hash. It has no masters, so the benchmark starts its new replica. */
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
@@ -60,10 +61,12 @@ export async function startValkey({ directory, objects, defer }: Place): Promise
     pids: () => [...servers.values()].map(({ pid }) => pid ?? 0),
     work: {
       async repair(begin) {
-        await kill(2);
+        const [lost, fresh] = servers.has(2) ? [2, 3] : [3, 2];
+        await kill(lost);
+        await rm(join(directory, `${lost}`), { recursive: true });
         await begin();
-        start(3);
-        await loaded(3);
+        start(fresh);
+        await loaded(fresh);
       },
     },
     async kill() {
