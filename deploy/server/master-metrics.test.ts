@@ -32,6 +32,21 @@ test("a full disk is counted by the next scrape, as the shard that it stops is a
   assert.equal(values.get("drumline_master_disks_nearly_full"), 3);
 });
 
+test("scrapes within ten seconds share one forecast of room", async () => {
+  const world = World.ready(3, [{}]);
+  const [master, scrapes] = [masterOf(world, world.step()), {}];
+  let forecasts = 0;
+  const gauge = (name: string) => ({ set: () => (forecasts += Number(name === "drumline_master_room_short")) });
+  const counts: number[] = [];
+  for (const nowMs of [0, 9_999, 10_000]) {
+    Object.assign(master.options.env, { now: () => nowMs });
+    updateMasterMetrics(master, { gauge } as unknown as Metrics, scrapes);
+    await new Promise(setImmediate);
+    counts.push(forecasts);
+  }
+  assert.deepEqual(counts, [1, 1, 2]);
+});
+
 test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
   const world = World.ready(5);
   const master = masterOf(world);

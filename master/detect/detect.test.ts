@@ -419,6 +419,23 @@ test("observing ends when 90 % are back for a while, with fresh timers, or by ac
   assert.equal(d.mode, "observer", "three of the other five are still silent");
 });
 
+test("a host that fails while an outage is ending is an ordinary failure, and half of all are a new outage", () => {
+  for (const [failing, mode] of [
+    [["h3"], "normal"],
+    [["h3", "h4"], "observer"],
+  ] as const) {
+    const b = new Bench(4).lead();
+    b.silent.add("h1").add("h2");
+    b.run(T.downMs);
+    b.silent.clear();
+    b.run(STEP);
+    for (const hostId of failing) b.silent.add(hostId);
+    assert.ok(T.disconnectedMs + STEP < T.outageExitMs);
+    b.run(3 * T.outageExitMs);
+    assert.equal(b.mode, mode);
+  }
+});
+
 test("when an outage ends, hosts that report stay fresh, and a silent one gets a full timeout", () => {
   const b = new Bench(10).lead();
   b.misses.set("h10", "h1");

@@ -46,7 +46,9 @@ export class OutageGuard {
     if (this.#hostsBefore !== undefined) {
       // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
-      return this.#whileObserving(areBack || (areReplaced && !observe), nowMs);
+      // A host that fails after the others are back is an ordinary failure, which must not wait for an operator.
+      const wereBack = this.#backSinceMs !== undefined;
+      return this.#whileObserving(areBack || ((areReplaced || wereBack) && !observe), nowMs);
     }
     if (observe) {
       this.#hostsBefore = hosts;
