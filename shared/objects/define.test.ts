@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../errors.js";
-import { defineObject, isRefusal, type ObjectHandle, Refusal } from "./define.js";
+import { checkKey, defineObject, isRefusal, type ObjectHandle, Refusal } from "./define.js";
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0, log: [""] }),
@@ -62,4 +62,10 @@ test("isRefusal narrows an error by its code", () => {
   assert.equal(isRefusal(error, "other"), false);
   assert.equal(isRefusal(new Error("insufficient")), false);
   assert.equal(isRefusal(error, "insufficient") && error.data["balance"], 5);
+});
+
+test("a key is refused for its true reason", () => {
+  checkKey("😀".repeat(512));
+  assert.throws(() => checkKey("x".repeat(1_025)), /with 1025 characters, expected a string of up to 1024/);
+  assert.throws(() => checkKey("a\udc00"), /key "a\\udc00" has half of a surrogate pair/);
 });

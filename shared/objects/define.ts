@@ -367,8 +367,11 @@ function checkFunction(what: string, run: unknown): void {
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
-  const given = typeof key === "string" ? key : shown(key);
-  throw invalid(`key is ${given.slice(0, 40)}, expected a string of up to ${KEY_CHARS_MAX} characters`);
+  const expected = `expected a string of up to ${KEY_CHARS_MAX} characters`;
+  if (typeof key !== "string") throw invalid(`key is ${shown(key).slice(0, 40)}, ${expected}`);
+  const start = JSON.stringify(key.slice(0, 40)) + (key.length > 40 ? "…" : "");
+  if (key.length > KEY_CHARS_MAX) throw invalid(`key is ${start} with ${key.length} characters, ${expected}`);
+  throw invalid(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);
 }
 
 /** True for values made by `defineObject`, or of the same form by another copy of this package. */

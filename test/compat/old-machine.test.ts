@@ -26,8 +26,16 @@ async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Arr
   yield* chunks;
 }
 
+/** The frames of a snapshot, sorted. The order of its objects depends on how they rest. */
+function framesOf(chunks: readonly Uint8Array[]): string[] {
+  const frames: string[] = [];
+  for (let rest = Buffer.concat(chunks); rest.length > 0; rest = rest.subarray(4 + rest.readUInt32LE(0)))
+    frames.push(rest.toString("hex", 4, 4 + rest.readUInt32LE(0)));
+  return frames.sort();
+}
+
 for (const seed of seedsOf(3, 40)) {
-  test(`both give the same results, hashes and snapshots, and restore each other's: seed ${seed}`, async (t) => {
+  test(`both give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
     const shards = new ObjectShards([boxOf(1)]);
     shards.level = FEATURE_LEVEL;
     const leader = shards.machine();
@@ -48,9 +56,9 @@ for (const seed of seedsOf(3, 40)) {
     for (let round = 0; round < 12; round++) {
       await model.runPrograms(subject, 20, false);
       const snapshots = await Promise.all(followers.map(snapshotOf));
-      const expected = [await leader.getHash(), Buffer.concat(await snapshotOf(leader))];
+      const expected = [await leader.getHash(), framesOf(await snapshotOf(leader))];
       for (const [at, follower] of followers.entries())
-        assert.deepEqual([await follower.getHash(), Buffer.concat(snapshots[at] ?? [])], expected);
+        assert.deepEqual([await follower.getHash(), framesOf(snapshots[at] ?? [])], expected);
       followers = MACHINES.map((make) => make());
       for (const [at, follower] of followers.entries())
         await follower.recoverFromSnapshot(streamOf(snapshots.at(at - 1) ?? []), new AbortController().signal);

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { AUTO_SPLIT_BYTES } from "../../master/plan/split/auto-shards.js";
 import { connect } from "../../nodehost/objects.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { HANG_MS } from "../kit/wait.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 
@@ -40,7 +41,11 @@ test("a keyspace with automatic shards gets one for each new host, and none for 
   const { control } = cluster;
   const drumline = (line: string) =>
     cluster.run([...line.split(" "), "--master", cluster.masters[0]?.apiAddress ?? ""]);
-  await limit.until("the keyspace", () => drumline("keyspace create main --app pages --shards auto --voters 1 --wait"));
+  await limit.until(
+    "the host has raised the level",
+    async () => (await control.status()).featureLevel === FEATURE_LEVEL,
+  );
+  await drumline("keyspace create main --app pages --shards auto --voters 1 --wait");
   const client = await connect(cluster.hosts[0]?.apiAddress ?? "", { timeoutMs: HANG_MS });
   t.after(() => client.close());
   const counts = new Map<string, number>();

@@ -88,7 +88,7 @@ async function wrongLines({ importLines, exportLines }: Opened): Promise<void> {
     [lineOf("x", { version: 0 }), /has version 0/],
     [lineOf("x", { wakeAt: 1 }), /wakeAt needs a function alarm/],
     [lineOf("x", { type: "coupon", wakeAt: 9e15 }), /wakeAt of coupon "x" is 9000000000000000/],
-    [lineOf("x".repeat(2_000)), /key is x+, expected a string of up to/],
+    [lineOf("x".repeat(2_000)), /key is "x+"… with 2000 characters, expected a string of up to/],
     [lineOf("x", { state: { $set: [] } }), /must be a plain object or an array/],
     [lineOf("x", { state: ["x".repeat(LIMITS.objectStateBytesMax)] }), /bytes, at most 1048576/],
     ['{"type":"account","key":"x","state":{"a":{"__proto__":1}}}', /a\.__proto__ is a reserved name/],
