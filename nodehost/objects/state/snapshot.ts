@@ -1,7 +1,8 @@
 /**
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
  * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts), row or
- * effect that was given up (given-up.ts), in this order.
+ * effect that was given up (given-up.ts), in this order. Objects and rows have no order among themselves, so the
+ * snapshots of equal replicas may differ.
  *
  *   head    u8 version (1 to 5); varints: log index, time, last task id, last message number; varint count, each a
  *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
