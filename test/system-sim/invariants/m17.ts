@@ -12,9 +12,13 @@ export function m17(sight: Sight): Invariant {
   if (system.heapLimits.size === 0) return {};
   /** Since when a shard has been refusing for the same reason, at the same membership, in the sight of one leader. */
   const refusing = new Map<ShardId, { readonly what: string; readonly sinceMs: number }>();
+  /** The last plan may date from a moment at which a report was late, so one sample without the name is no fault. */
+  let unnamed = new Set<ShardId>();
   return {
     sample: () => {
       const { nowMs } = system.world;
+      const wereUnnamed = unnamed;
+      unnamed = new Set();
       const master = system.leader()?.master;
       const [view, plan] = [master?.loop.view(), master?.loop.lastPlan];
       if (master === undefined || view?.detector.mayPlan !== true || plan === undefined) return refusing.clear();
@@ -31,6 +35,8 @@ export function m17(sight: Sight): Invariant {
         if (why === "" || forMs < blindMs + LATE_RTTS * system.options.rttMs) continue;
         const status = JSON.stringify(statusOf(master, "", { leading: { view, plan }, counts: undefined, why: "" }));
         if (new RegExp(`shard ${shardId} refuses writes|more shards refuse writes`).test(status)) continue;
+        unnamed.add(shardId);
+        if (!wereUnnamed.has(shardId)) continue;
         fail(
           `M17: status does not name shard ${shardId}, which has refused writes for ${Math.round(forMs)} ms: ${why}`,
         );
