@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { SnapshotFrames } from "../../nodehost/objects/state/snapshot.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
 import { findIn } from "../../shared/objects/find.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
@@ -26,12 +27,19 @@ async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Arr
   yield* chunks;
 }
 
-/** The frames of a snapshot, sorted. The order of its objects depends on how they rest. */
-function framesOf(chunks: readonly Uint8Array[]): string[] {
-  const frames: string[] = [];
-  for (let rest = Buffer.concat(chunks); rest.length > 0; rest = rest.subarray(4 + rest.readUInt32LE(0)))
-    frames.push(rest.toString("hex", 4, 4 + rest.readUInt32LE(0)));
-  return frames.sort();
+/** The order of the objects depends on how they rest, so they are sorted. All other frames must keep their order. */
+function framesOf(chunks: readonly Uint8Array[]): unknown {
+  const objects: string[] = [];
+  const others: string[] = [];
+  const frames = new SnapshotFrames({
+    onHead() {},
+    onFrame: (section, bytes, start, end) =>
+      void (section === "objects" ? objects : others).push(bytes.toString("hex", start, end)),
+  });
+  const all = Buffer.concat(chunks);
+  frames.add(all);
+  frames.end();
+  return { head: all.toString("hex", 0, 4 + all.readUInt32LE(0)), objects: objects.sort(), others };
 }
 
 for (const seed of seedsOf(3, 40)) {

@@ -1,8 +1,9 @@
 /**
  * The decoded values that tables keep, within one budget. While the cache has room it keeps new values, and later
  * evicts those that were not used lately (CLOCK). Once it is full, a new value is on trial: it stays long enough for
- * the command that needs it, and only a few are then kept (bimodal insertion). Once it has many values, so is a small
- * one whose key has not come lately. So a scan or an import leaves the hot values in the cache and takes little memory,
+ * the command that needs it, and only a few are then kept (bimodal insertion). With many values in the cache, a
+ * small value is also on trial unless its key was used lately.
+ * So a scan or an import leaves the hot values in the cache and takes little memory,
  * and most values of a random access die in V8's young generation.
  *
  * Invariant: the slot that was added last stays at least until the next one comes, whatever the budget.
@@ -13,7 +14,7 @@ import { mix32 } from "../../../shared/codec/mix.js";
 const KEPT_SLOTS_MAX = 128 * 1024;
 /** Beyond this number of slots, a small value is kept only when its key comes again. */
 const MANY_SLOTS = 8 * 1024;
-/** For that each key sets one bit of this many bytes. The bits are cleared when as many keys have come. */
+/** Size in bytes of the filter of recent keys, in which each key sets one bit. It is cleared after this many keys. */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /** Limits of the slots on trial: their number, and their share of the budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
