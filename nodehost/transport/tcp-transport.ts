@@ -23,7 +23,7 @@ import { TlsAcceptor } from "./tls-acceptor.js";
 import type { TransportTls } from "./tls-link.js";
 
 /** Longest wait of a message for another one to the same peer. */
-const HOLD_MS = 5;
+export const HOLD_MS = 5;
 
 export interface TcpTransportOptions {
   readonly env: Env;

@@ -27,6 +27,16 @@ import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_GRO
 import { type Traced, traceRun } from "./trace.js";
 
 const ACCOUNTS = "accounts/main.js";
+/** Benchmarks with a command line of their own. */
+const COMMANDS: ReadonlyMap<string, string> = new Map([
+  ["accounts", ACCOUNTS],
+  ["count", "count/main.js"],
+  ["distance", "distance.js"],
+  ["open", "accounts/open-main.js"],
+  ["paired", "accounts/paired-main.js"],
+  ["split", "split/main.js"],
+  ["steady", "steady/main.js"],
+]);
 const PROCESSES = 3;
 const TRACED_COMMANDS = 1000;
 /** Systems without which the comparison is incomplete. */
@@ -63,6 +73,7 @@ function defined(): Command {
     .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
     .addHelpText("after", "To measure one process beside SQLite: npm run bench -- open --help")
     .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
+    .addHelpText("after", "To count the instructions, turns and writes of a call: npm run bench -- count --help")
     .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
     .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")
     .addHelpText("after", "To measure machines that are far apart: npm run bench -- distance --help")
@@ -151,12 +162,8 @@ function withSystems(scenario: Scenario, { goals, released }: Flags): Scenario {
 }
 
 async function main(): Promise<number> {
-  if (process.argv[2] === "paired") return runSeparate("accounts/paired-main.js", process.argv.slice(3)) ? 0 : 1;
-  if (process.argv[2] === "steady") return runSeparate("steady/main.js", process.argv.slice(3)) ? 0 : 1;
-  if (process.argv[2] === "split") return runSeparate("split/main.js", process.argv.slice(3)) ? 0 : 1;
-  if (process.argv[2] === "distance") return runSeparate("distance.js", process.argv.slice(3)) ? 0 : 1;
-  if (process.argv[2] === "accounts") return runSeparate(ACCOUNTS, process.argv.slice(3)) ? 0 : 1;
-  if (process.argv[2] === "open") return runSeparate("accounts/open-main.js", process.argv.slice(3)) ? 0 : 1;
+  const program = COMMANDS.get(process.argv[2] ?? "");
+  if (program !== undefined) return runSeparate(program, process.argv.slice(3)) ? 0 : 1;
   const flags = read<Flags>(defined(), mistake);
   if (isWhole(flags) && !runSeparate(ACCOUNTS, ["--dir", flags.dir])) return 1;
   for (const [id, file] of SEPARATE) if (flags.rows?.includes(id) && !runSeparate(file)) return 1;

@@ -114,6 +114,8 @@ const GATE = [
   "test/system-sim/splits.test.ts",
   "test/system-sim/versions.test.ts",
   "test/system-sim/wrong-clocks.test.ts",
+  // The work for a call
+  "test/bench/count/",
   // What releases stored and offered
   "test/compat/forms.test.ts",
   "test/compat/old-machine.test.ts",
