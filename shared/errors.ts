@@ -87,7 +87,7 @@ export const ERROR_CODES = {
     "this replica is fenced after a failure",
     "correct what `fault` in its report names and start it again; replace it if it fails again",
   ),
-  DL_ERR_REJECTED: rejected("the shard refused the request", "see the reason in the message"),
+  DL_ERR_REJECTED: rejected("the request was refused", "see the reason in the message"),
   DL_ERR_DROPPED: busy("the request was certainly not appended", "retry"),
   DL_ERR_SYSTEM_BUSY: busy("a queue or window is full", "retry later with a delay"),
   DL_ERR_PAYLOAD_TOO_BIG: rejected("the payload is larger than the limit", "send smaller payloads"),

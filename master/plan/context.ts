@@ -304,9 +304,9 @@ export class PlanContext {
     return this.#incomingLarge.get(hostId) ?? 0;
   }
 
-  /** True if the shard has at least `LARGE_BYTES`; false if its leader reports no size. */
+  /** True if the shard has at least `LARGE_BYTES`; false if no leader has reported a size. */
   isLarge(shardId: ShardId): boolean {
-    return (this.current.leaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
+    return (this.view.image.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }
 
   /** Counts a repair that adds a replica to the host, if it copies a large shard. */

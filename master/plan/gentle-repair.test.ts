@@ -5,6 +5,7 @@ import { apart, LONG_MS, leaders, many, settled } from "../../test/planner/balan
 import { CONFIG } from "../../test/planner/planner-data-plane.js";
 import { STEP_MS, World } from "../../test/planner/planner-world.js";
 import { targetOf } from "../db/index.js";
+import { PlanContext } from "./context.js";
 
 const LARGE = 1e9;
 const SMALL = 1e3;
@@ -40,6 +41,17 @@ test("a host gets four large copies at a time, and small ones pass them", () => 
     ["h2", "h3", "h4"].flatMap((hostId) => Array(4).fill(hostId)),
   );
   assert.deepEqual(world.violations, []);
+});
+
+test("a shard stays large while it elects a leader", () => {
+  const world = sized(4, 1, [LARGE]);
+  const shard = world.shards.get(1) ?? assert.fail();
+  // With one voter left, the leader steps down.
+  for (const [replicaId, hostId] of shard.membership.voters) {
+    if (replicaId !== shard.leader) world.kill(Number(hostId.slice(1)));
+  }
+  assert.ok(world.runUntil(() => world.view().image.leaderOf(1, () => true) === undefined, LONG_MS));
+  assert.equal(new PlanContext(world.view(), world.nowMs, 0).isLarge(1), true);
 });
 
 test("a new member is promoted only when it has restored its copy", () => {

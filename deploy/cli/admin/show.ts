@@ -29,7 +29,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   }
   await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
-  const why = reason === "" ? "" : `: ${output.named(reason)}`;
+  // The reason of a pause begins with that word, too.
+  const why = reason === "" ? "" : `: ${output.named(reason).replace(`${mode}: `, "")}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
   output.line(
     `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${mode}${why}`,
