@@ -103,9 +103,16 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
+/** Creating a writer costs more than encoding a small value. Undefined while it is in use: a getter may encode, too. */
+let idleWriter: ValueWriter | undefined;
+
 /** `level` is as in `ValueWriter.begin`. */
 export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
-  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
+  const writer = idleWriter ?? new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES);
+  idleWriter = undefined;
+  if (writer.begin(what, encoding, level).value(value).length > SHORT_COPY) return writer.finish();
+  idleWriter = writer;
+  return writer.take();
 }
 
 /** False if the encoded value certainly holds no Date. It decodes nothing. */
@@ -510,10 +517,10 @@ export class ValueReader {
       byte = this.u8();
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
-      // After many empty bytes the scale is Infinity and the value NaN, which as a length would pass every later check.
-      if (!Number.isSafeInteger(value)) throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
     } while (byte >= 0x80);
-    return value;
+    // After many empty bytes the scale is Infinity and the value NaN, which as a length would pass every later check.
+    if (value <= Number.MAX_SAFE_INTEGER) return value;
+    throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
 
   /** Number of items, each of which has at least one byte. */

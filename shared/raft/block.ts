@@ -41,6 +41,8 @@ import {
 export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION, EntryType } from "./block-check.js";
 
 const NO_COMMAND = new Uint8Array(0);
+/** Up to this length a loop copies faster than `set`. */
+const SHORT_COPY = 32;
 
 /**
  * Client session of a command: client id, series of the command, and highest series whose result the client has
@@ -171,7 +173,9 @@ export class BlockBuilder {
       setU64(view, at + 16, session.respondedTo);
       at += 24;
     }
-    this.#bytes.set(cmd, at);
+    const bytes = this.#bytes;
+    if (cmd.length > SHORT_COPY) bytes.set(cmd, at);
+    else for (let i = 0; i < cmd.length; i++) bytes[at + i] = cmd[i] as number;
     this.#length = at + cmd.length;
     this.#count += 1;
     if (type === EntryType.ConfigChange) this.#hasConfigChange = true;
@@ -337,7 +341,7 @@ export class EntryCursor {
     this.#at = end;
     const flags = view.getUint8(start + 5);
     let at = start + ENTRY_HEADER_BYTES;
-    const key = blank<RequestKey>();
+    const key = new BlankKey();
     if (flags & FLAG_ENTRY_KEY) {
       key.replicaId = getU64(view, at);
       key.incarnation = view.getUint32(at + 8, true);
@@ -353,7 +357,7 @@ export class EntryCursor {
       session = { clientId: getHex8(view, at), seriesId: getU64(view, at + 8), respondedTo: getU64(view, at + 16) };
       at += 24;
     }
-    const entry = blank<Entry>();
+    const entry = new BlankEntry();
     entry.index = index;
     entry.term = block.term;
     entry.type = view.getUint8(start + 4) as EntryType;
@@ -366,12 +370,18 @@ export class EntryCursor {
 }
 
 /**
- * The caller sets all fields. V8 may decide to create all objects of a literal with fields in the old generation, which
- * nearly doubles the memory of a busy host. A class would avoid that, too, but state machines get plain objects.
+ * Returns a constructor of plain objects, as state machines get them. The caller sets all fields. V8 may decide to create
+ * all objects of a literal with fields in the old generation, which nearly doubles the memory of a busy host. An empty
+ * literal has room for only four fields, while V8 learns how many the objects of a constructor need.
  */
-function blank<T>(): { -readonly [Field in keyof T]: T[Field] } {
-  return {} as T;
+function blankOf<T>(): new () => { -readonly [Field in keyof T]: T[Field] } {
+  function Blank(): void {}
+  Blank.prototype = Object.prototype;
+  return Blank as never;
 }
+
+const BlankKey = blankOf<RequestKey>();
+const BlankEntry = blankOf<Entry>();
 
 /** The entries that an EntryCursor reads, as an iterable. */
 export function* entriesOf(block: EntryBlock): Generator<Entry> {

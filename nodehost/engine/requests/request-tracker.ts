@@ -129,7 +129,8 @@ export class RequestTracker implements RequestCounts {
   /** The reason for refusing these commands, or undefined. */
   refusal(commands: readonly Uint8Array[], usesReserve = false): OpError | undefined {
     return (
-      this.#dataMissing ??
+      // As with reads, the first proposal of the queue has passed this check.
+      (this.queue.waits ? undefined : this.#dataMissing) ??
       (usesReserve ? undefined : this.#owner.snapshotter.burden?.refusal) ??
       this.#admission.refusal(commands, this.queue.bytes, usesReserve)
     );
