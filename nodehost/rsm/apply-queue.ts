@@ -80,9 +80,14 @@ export class ApplyQueue {
   take(): Entry {
     const entry = this.peek();
     assert(entry !== undefined, "take from an empty apply queue");
+    this.skip();
+    return entry;
+  }
+
+  /** Consumes the entry that `peek` has just returned. */
+  skip(): void {
     if (this.#returned.length > 0) this.#returned = this.#returned.slice(1);
     else this.#peeked = undefined;
-    return entry;
   }
 
   /** Puts back the entries that were taken last, in their order. */

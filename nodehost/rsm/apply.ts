@@ -212,7 +212,8 @@ export class Applier {
       if (entry === undefined || entry.type !== EntryType.Application) break;
       if (entries.length > 0 && (entry.session !== undefined || bytes + entry.cmd.length > BATCH_BYTES_MAX)) break;
       bytes += entry.cmd.length;
-      entries.push(this.#queue.take());
+      entries.push(entry);
+      this.#queue.skip();
       if (entry.session !== undefined) break;
     }
     return entries;

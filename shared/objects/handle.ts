@@ -44,9 +44,17 @@ class Methods implements ProxyHandler<object> {
 
   get(_: object, name: string | symbol): unknown {
     if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
-    if (name !== "watch")
-      return async (...args: unknown[]) => returnedBy(await this.#transport.call(this.#callOf(name, args)));
+    if (name !== "watch") return (...args: unknown[]) => this.#call(name, args);
     return (query: unknown, ...args: unknown[]) => watchOf(this.#callOf(String(query), args), this.#transport);
+  }
+
+  /** An async function would cost a frame and a promise more. */
+  #call(name: string, args: readonly unknown[]): Promise<unknown> {
+    try {
+      return this.#transport.call(this.#callOf(name, args)).then(returnedBy);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   #callOf(name: string, args: readonly unknown[]): Message {

@@ -285,7 +285,8 @@ export class ValueWriter {
     let at = this.#length;
     let rest = value;
     // `&` takes the lowest bits of any safe integer, and costs far less than the remainder of a floating-point division.
-    for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) bytes[at++] = (rest & 0x7f) | 0x80;
+    for (; rest > 0x7fff_ffff; rest = Math.floor(rest / 0x80)) bytes[at++] = (rest & 0x7f) | 0x80;
+    for (; rest > 0x7f; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80;
     bytes[at] = rest;
     this.#length = at + 1;
     return this;

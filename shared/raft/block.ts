@@ -336,9 +336,8 @@ export class EntryCursor {
     if (index > block.last) return undefined;
     const view = this.#view;
     const start = this.#at;
-    const end = entryEnd(view, start);
+    const length = view.getUint32(start, true);
     this.#index = index + 1;
-    this.#at = end;
     const flags = view.getUint8(start + 5);
     let at = start + ENTRY_HEADER_BYTES;
     const key = new BlankKey();
@@ -364,7 +363,8 @@ export class EntryCursor {
     entry.key = key;
     entry.session = session;
     // Takes half the time of `subarray`.
-    entry.cmd = new Uint8Array(this.#buffer, this.#offset + at, end - at);
+    entry.cmd = new Uint8Array(this.#buffer, this.#offset + at, length);
+    this.#at = at + length;
     return entry;
   }
 }

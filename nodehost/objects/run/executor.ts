@@ -467,7 +467,9 @@ export class Executor {
   #applied(groups: readonly Group[], settled: RequestResult): void {
     const result = appliedOf(settled);
     const nowMs = this.#replica.env.now();
-    for (const [position, group] of groups.entries()) {
+    let position = -1;
+    for (const group of groups) {
+      position += 1;
       if (result instanceof OpError) this.#fail(group, result);
       else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
       else for (const pending of group.calls) this.#answer(pending, settled.index, nowMs);

@@ -11,6 +11,7 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
@@ -367,12 +368,12 @@ export abstract class ShardMachine {
 
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     const entry = new EntryReader(r, this.#index, kind, this.#shared);
-    const refused: number[] = [];
+    let refused: readonly number[] = NONE;
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
-      if (!entry.next(perform)) refused.push(position);
+      if (!entry.next(perform)) refused = pushed(refused, position);
     }
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
   }

@@ -58,8 +58,8 @@ export class HostOrder {
   }
 
   onAnswer(address: string, shardId: ShardId = 0): void {
-    this.#avoidedUntilMs.delete(address);
-    this.#forgetTimeout(address, shardId);
+    if (this.#avoidedUntilMs.size > 0) this.#avoidedUntilMs.delete(address);
+    if (this.#late.size > 0) this.#forgetTimeout(address, shardId);
   }
 
   onTimeout(address: string, shardId: ShardId): void {
