@@ -103,16 +103,9 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
-/** Creating a writer costs more than encoding a small value. Undefined while it is in use: a getter may encode, too. */
-let idleWriter: ValueWriter | undefined;
-
 /** `level` is as in `ValueWriter.begin`. */
 export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
-  const writer = idleWriter ?? new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES);
-  idleWriter = undefined;
-  if (writer.begin(what, encoding, level).value(value).length > SHORT_COPY) return writer.finish();
-  idleWriter = writer;
-  return writer.take();
+  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
 
 /** False if the encoded value certainly holds no Date. It decodes nothing. */

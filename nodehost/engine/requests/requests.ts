@@ -40,12 +40,6 @@ export type RequestKind =
 
 type Listener = (result: RequestResult) => void;
 
-/** One executor for all promises saves a closure for each request. */
-let lastResolve: Listener = () => {};
-function keepResolve(resolve: Listener): void {
-  lastResolve = resolve;
-}
-
 /** Handle of one request. `completed` and `committed` never reject. */
 export class RequestState {
   readonly kind: RequestKind;
@@ -98,10 +92,7 @@ export class RequestState {
 
   /** Resolves when the request has ended; never rejects. */
   get completed(): Promise<RequestResult> {
-    if (this.#promise === undefined) {
-      this.#promise = new Promise(keepResolve);
-      this.onSettled(lastResolve);
-    }
+    this.#promise ??= new Promise((resolve) => this.onSettled(resolve));
     return this.#promise;
   }
 
