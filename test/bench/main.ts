@@ -22,7 +22,7 @@ import {
   SEPARATE,
 } from "./programs.js";
 import { machine, rowJson, table } from "./report.js";
-import { type Results, saveResults, updatePage } from "./results.js";
+import { type Results, saveResults } from "./results.js";
 import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_GROUPS, WITH_READS } from "./scenarios.js";
 import { type Traced, traceRun } from "./trace.js";
 
@@ -47,7 +47,6 @@ const ROW_IDS = [...SCENARIOS.map(({ id }) => id), ...SEPARATE.keys()];
 
 interface Flags {
   readonly goals?: boolean;
-  readonly page?: string;
   readonly quick: boolean;
   readonly compare: boolean;
   readonly released: boolean;
@@ -80,7 +79,7 @@ function defined(): Command {
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
     .addOption(
-      new Option("--goals", "the rows of the goals table, with the systems that their goals name").implies({
+      new Option("--goals", "the rows that have goals, with the systems that their goals name").implies({
         compare: true,
       }),
     )
@@ -90,7 +89,6 @@ function defined(): Command {
     .option("--seconds <n>", `measured time of each run (${FULL.seconds})`, positive)
     .option("--json", "the last line is one JSON object", false)
     .option("--out <dir>", "add the rows to bench.json there, and draw bench.svg and curve.svg")
-    .option("--page <file>", "rewrite the goals table of this page from all rows in --out")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir())
     .option("--profile <dir>", "each of our processes, and of bare, leaves a CPU profile there")
     .option("--groups <n>", "one row of one's own, with so many groups", positive)
@@ -116,8 +114,7 @@ function share(text: string): number {
   throw new InvalidArgumentError("Expected a number from 0 to 1.");
 }
 
-function mistake({ batch = 1, inFlight = DEFAULT_PLAN.inFlight, payload = 16, page, out }: Flags): string | undefined {
-  if (page !== undefined && out === undefined) return "--page takes its rows from bench.json: add --out DIR";
+function mistake({ batch = 1, inFlight = DEFAULT_PLAN.inFlight, payload = 16 }: Flags): string | undefined {
   if (inFlight % batch !== 0) return `--in-flight ${inFlight} is not a multiple of --batch ${batch}`;
   return payload > 1024 * 1024 ? `--payload is ${payload}, expected at most 1 MiB` : undefined;
 }
@@ -237,10 +234,8 @@ function wholeOf(rows: readonly Row[], run: Run): Results {
   };
 }
 
-async function save(rows: readonly Row[], { out, page }: Flags, run: Run): Promise<void> {
-  if (out === undefined) return;
-  const all = await saveResults(out, wholeOf(rows, run));
-  if (page !== undefined) await updatePage(page, all);
+async function save(rows: readonly Row[], { out }: Flags, run: Run): Promise<void> {
+  if (out !== undefined) await saveResults(out, wholeOf(rows, run));
 }
 
 function present(rows: readonly Row[], { json }: Flags, run: Run): void {

@@ -1,12 +1,11 @@
-/** Rows from separate benchmark runs are merged into one JSON file and into the goals table. */
+/** Rows from separate benchmark runs are merged into one JSON file. */
 import assert from "node:assert/strict";
-import { copyFile, mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import test from "node:test";
-import { ROOT } from "./programs.js";
 import { rowJson } from "./report.js";
-import { type SavedRow, saveResults, updatePage } from "./results.js";
+import { type SavedRow, saveResults } from "./results.js";
 import { GOAL_ROWS, rowsFor, SCENARIOS } from "./scenarios.js";
 import { unmeasured } from "./system-run.js";
 
@@ -21,7 +20,7 @@ function row(id: string, commit: string, medians: Readonly<Record<string, number
   return { commit, ...rowJson({ scenario, figures, loadAverage: 0, runs: new Map(), errors: new Map() }, []) };
 }
 
-test("a later run replaces only its own rows, and the page names the best setup of a peer", async (t) => {
+test("a later run replaces only its own rows, and a ratio is to the best setup of a peer", async (t) => {
   const folder = await mkdtemp(path.join(tmpdir(), "bench-test-"));
   t.after(() => rm(folder, { recursive: true, force: true }));
   await saveResults(folder, { rows: GOAL_ROWS.map((id) => row(id, "a", { ours: 0 })) });
@@ -31,12 +30,8 @@ test("a later run replaces only its own rows, and the page names the best setup 
     rows.map(({ commit }) => commit),
     GOAL_ROWS.map((id) => (id === "promise" ? "b" : "a")),
   );
-  const page = path.join(folder, "page.md");
-  await copyFile(path.join(ROOT, "test", "bench", "README.md"), page);
-  await updatePage(page, rows);
-  const text = await readFile(page, "utf8");
-  assert.ok(text.includes("| 4,000/s | dragonboat-tan-2: 2,000 | **2 [≥ 2.5]** |"), text);
-  assert.ok(text.includes("| 0 leaders |  | [≤ 0] |"), text);
+  const [ratio] = rows.find(({ scenario }) => scenario === "promise")?.ratios ?? [];
+  assert.deepEqual([ratio?.against, ratio?.ratio], ["dragonboat-tan-2", 2]);
 });
 
 test("a row brings the rows that it needs, and the other figures of its runs", () => {

@@ -57,7 +57,7 @@ export function familyOf(system: string): string {
   return system.replace(/-.*/, "");
 }
 
-/** The rows of the table in test/bench/README.md, in its order. */
+/** The rows of `--goals`. */
 export const GOAL_ROWS = [
   "calls-256",
   "calls-reads",
