@@ -94,7 +94,7 @@ export const ERROR_CODES = {
   DL_ERR_TIMEOUT: unknown("no answer in time", "read to learn what happened, then retry"),
   DL_ERR_CANCELED: unknown("canceled by the caller", "read to learn what happened"),
   DL_ERR_ABORTED: rejected("canceled before it was appended", "nothing happened"),
-  DL_ERR_CLOSED: unknown("the NodeHost is closed", "open it again"),
+  DL_ERR_CLOSED: unknown("the NodeHost or client is closed", "open it again"),
   DL_ERR_SESSION_NOT_FOUND: rejected(
     "the session is not open: never registered, closed, expired, or evicted by others",
     "open another; read first if an earlier attempt of this series ended unknown",
@@ -227,7 +227,10 @@ export const ERROR_CODES = {
   DL_ERR_OPERATION_OPEN: busy("the shard has an open operation", "wait for it, or cancel it"),
   DL_ERR_SHARD_EXISTS: rejected("a shard of this id or key exists with other settings", "use another id"),
   DL_ERR_KEYSPACE_NOT_FOUND: rejected("there is no keyspace of this name", "see drumline keyspace list"),
-  DL_ERR_KEYSPACE_EXISTS: rejected("a keyspace of this name exists with other settings", "use another name"),
+  DL_ERR_KEYSPACE_EXISTS: rejected(
+    "a keyspace of this name exists",
+    "use another name, or restore into a new, empty deployment",
+  ),
   DL_ERR_FENCED: rejected(
     "the request is from an older master, start or membership",
     "nothing; a newer request replaces it",

@@ -155,19 +155,31 @@ export class Driven {
   /** Detects use of clock and randomness in the synchronous part of an update. */
   #watched<T>(call: () => T): T {
     const { random } = Math;
+    const RealDate = Date;
     const { now } = Date;
-    const watch = (name: string, real: () => number): (() => number) => {
+    const note = (name: string, error: Error): void => {
+      const caller = callerOf(error);
+      if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller.trim()})`);
+    };
+    const watch = <Value>(name: string, real: () => Value): (() => Value) => {
       return () => {
-        const caller = callerOf(new Error());
-        if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller.trim()})`);
+        note(name, new Error());
         return real();
       };
     };
     Math.random = watch("Math.random", random);
     Date.now = watch("Date.now", now);
+    globalThis.Date = new Proxy(RealDate, {
+      apply: watch("Date()", RealDate),
+      construct(target, args, newTarget) {
+        if (args.length === 0) note("new Date()", new Error());
+        return Reflect.construct(target, args, newTarget);
+      },
+    });
     try {
       return call();
     } finally {
+      globalThis.Date = RealDate;
       Math.random = random;
       Date.now = now;
     }

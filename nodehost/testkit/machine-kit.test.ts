@@ -66,6 +66,25 @@ test("finds randomness and the clock", async () => {
   );
 });
 
+test("finds a Date of the present, and accepts a Date of a given time", async () => {
+  const reading = (read: () => unknown) =>
+    memory(
+      () =>
+        new (class extends LogMachine {
+          override update(entry: SmEntry): Result | Promise<Result> {
+            read();
+            return super.update(entry);
+          }
+        })(),
+    );
+  const now = reading(() => new Date());
+  await found(now, /uses new Date\(\).*machine-kit\.test/);
+  const text = reading(() => Date());
+  await found(text, /uses Date\(\).*machine-kit\.test/);
+  const given = reading(() => assert.ok(new Date(0) instanceof Date));
+  assert.deepEqual(await checkStateMachine(given, COMMANDS), []);
+});
+
 test("finds results that depend on what another machine of the process did", async () => {
   let shared = 0;
   class Leaky extends LogMachine {
