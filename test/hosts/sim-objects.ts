@@ -122,12 +122,24 @@ export class SimObjects {
 
   /** Opens a host again after a crash or a stop, with its replicas. */
   async reopen(number: number, module = this.#module): Promise<void> {
-    const { disk } = this.cluster.machine(number);
-    // A simulated disk has no reserve on which a host could start.
-    disk.capacityBytes = Number.MAX_SAFE_INTEGER;
-    const host = await this.cluster.openHost(number);
+    const host = await this.#openWithRoom(number);
     if (host.clock.now() > this.cluster.world.wallClockMs) this.#tellTime(host);
     await this.#start(number, module);
+  }
+
+  /**
+   * A simulated disk has no reserve on which a host could start. If it fills up during the start, the host is refused, and
+   * started again as a supervisor would do it.
+   */
+  async #openWithRoom(number: number): Promise<NodeHost> {
+    for (;;) {
+      this.cluster.machine(number).disk.capacityBytes = Number.MAX_SAFE_INTEGER;
+      try {
+        return await this.cluster.openHost(number);
+      } catch (error) {
+        if (!isOpError(error) || error.code !== "DL_ERR_DISK_FULL") throw error;
+      }
+    }
   }
 
   /** Lets time pass at once, while the hosts run. */
