@@ -122,24 +122,19 @@ export class SimObjects {
 
   /** Opens a host again after a crash or a stop, with its replicas. */
   async reopen(number: number, module = this.#module): Promise<void> {
-    const host = await this.#openWithRoom(number);
-    if (host.clock.now() > this.cluster.world.wallClockMs) this.#tellTime(host);
-    await this.#start(number, module);
-  }
-
-  /**
-   * A simulated disk has no reserve on which a host could start. If it fills up during the start, the host is refused, and
-   * started again as a supervisor would do it.
-   */
-  async #openWithRoom(number: number): Promise<NodeHost> {
-    for (;;) {
+    let host: NodeHost | undefined;
+    while (host === undefined) {
+      // A simulated disk has no reserve on which a host could start.
       this.cluster.machine(number).disk.capacityBytes = Number.MAX_SAFE_INTEGER;
       try {
-        return await this.cluster.openHost(number);
+        host = await this.cluster.openHost(number);
       } catch (error) {
+        // The disk has filled up during the start. A supervisor would start the host again, too.
         if (!isOpError(error) || error.code !== "DL_ERR_DISK_FULL") throw error;
       }
     }
+    if (host.clock.now() > this.cluster.world.wallClockMs) this.#tellTime(host);
+    await this.#start(number, module);
   }
 
   /** Lets time pass at once, while the hosts run. */
