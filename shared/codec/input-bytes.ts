@@ -9,6 +9,8 @@ import { OpError } from "../errors.js";
 export type BytesInput = Uint8Array | string;
 
 const encoder = new TextEncoder();
+/** V8 keeps a Uint8Array of up to this length in its heap. The encoder always allocates a buffer outside of it. */
+const SHORT_TEXT = 64;
 
 /** Throws DL_ERR_INVALID_ARGUMENT, with `name` as the argument's name in the message. */
 export function inputBytes(value: BytesInput, name: string): Uint8Array {
@@ -24,7 +26,18 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
     const what = `${name} is a text with half of a UTF-16 surrogate pair, which has no UTF-8 form`;
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
-  return encoder.encode(given);
+  return shortAscii(given) ?? encoder.encode(given);
+}
+
+function shortAscii(text: string): Uint8Array | undefined {
+  if (text.length > SHORT_TEXT) return undefined;
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code > 0x7f) return undefined;
+    bytes[i] = code;
+  }
+  return bytes;
 }
 
 /**

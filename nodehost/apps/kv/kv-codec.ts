@@ -13,7 +13,7 @@
  * The decoders of commands and queries never throw: they return undefined for invalid bytes, which the machine answers
  * with a result.
  */
-import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import { ByteReader, ByteWriter, putU64 } from "../../../shared/codec/bytes.js";
 
 /** Maximum size of a key. Keys may contain any bytes; strings are stored as UTF-8. */
 export const KV_KEY_BYTES_MAX = 0xffff;
@@ -188,5 +188,8 @@ export function decodeKvNumber(bytes: Uint8Array): number {
 }
 
 export function encodeKvNumber(value: number): Uint8Array {
-  return new ByteWriter(8).u64(value).finish();
+  // A ByteWriter would allocate a buffer outside of the heap, for each command on each replica.
+  const bytes = new Uint8Array(8);
+  putU64(bytes, 0, value);
+  return bytes;
 }

@@ -431,6 +431,8 @@ function isReadAgain(error: OpError): boolean {
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined, endMs?: number): AttemptOptions {
   const signal = options?.signal;
+  // A literal with a computed key is slower to create, and most writes need none.
+  if (endMs === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   return signal === undefined ? { timeoutMs, [END_MS]: endMs } : { timeoutMs, [END_MS]: endMs, signal };
 }
 
