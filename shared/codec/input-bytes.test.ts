@@ -16,7 +16,9 @@ test("bytes stay unchanged; a string becomes its UTF-8 bytes", () => {
   const bytes = Buffer.from([0, 255]);
   assert.equal(inputBytes(bytes, "command"), bytes);
   assert.deepEqual(inputBytes("zwölf 😀", "command"), new Uint8Array(Buffer.from("zwölf 😀")));
-  assert.deepEqual(inputBytes("", "command"), new Uint8Array(0));
+  for (const text of ["", "a\x00\x7f", "a\x80", "x".repeat(64), "x".repeat(65), `${"x".repeat(63)}é`]) {
+    assert.deepEqual(inputBytes(text, "command"), new Uint8Array(Buffer.from(text)));
+  }
 });
 
 test("arrays of bytes are accepted, also as typed arrays of another kind or realm", () => {
