@@ -158,10 +158,8 @@ export class Calls {
     commands: readonly Uint8Array[],
     options?: ProposalOptions,
   ): RequestState {
-    const request = this.#request(kind, session.shardId, options, commands.length);
-    const replica = this.#find(session.shardId);
-    if (replica === undefined) refuse(request, this.#notRunning(session.shardId));
-    else if (!request.settled) refuse(request, replica.propose(request, EntryType.Application, commands));
+    const { request, replica } = this.#open(kind, session.shardId, options, commands.length);
+    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Application, commands));
     return request;
   }
 

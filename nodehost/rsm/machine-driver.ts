@@ -176,9 +176,13 @@ export class Driven {
         return Reflect.construct(target, args, newTarget);
       },
     });
+    // Serializers recognise a date by `constructor === Date`.
+    const { constructor: realConstructor } = RealDate.prototype;
+    if (realConstructor === RealDate) RealDate.prototype.constructor = globalThis.Date;
     try {
       return call();
     } finally {
+      RealDate.prototype.constructor = realConstructor;
       globalThis.Date = RealDate;
       Math.random = random;
       Date.now = now;

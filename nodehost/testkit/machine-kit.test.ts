@@ -81,7 +81,7 @@ test("finds a Date of the present, and accepts a Date of a given time", async ()
   await found(now, /uses new Date\(\).*machine-kit\.test/);
   const text = reading(() => Date());
   await found(text, /uses Date\(\).*machine-kit\.test/);
-  const given = reading(() => assert.ok(new Date(0) instanceof Date));
+  const given = reading(() => assert.ok(new Date(0) instanceof Date && new Date(0).constructor === Date));
   assert.deepEqual(await checkStateMachine(given, COMMANDS), []);
 });
 

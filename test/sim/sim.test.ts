@@ -57,9 +57,11 @@ test(`${SEEDS} seeds of ${STEPS} steps hold every invariant and recover`, async 
   const { stranded, faults, ...happened } = totals;
   // A small number of seeds varies more around the average and may miss the rarest faults.
   const spread = volume(2, 1);
-  // The rarest event, a snapshot for a witness, may come only once in thirteen seeds.
-  const least = SEEDS / 24;
-  for (const [name, value] of Object.entries(happened)) assert.ok(value >= least, `too few ${name}: ${value}`);
+  for (const [name, value] of Object.entries(happened)) {
+    // With new seeds, a snapshot for a witness may come only once in thirteen.
+    const least = SEEDS / 12 / (name === "witnessInstalls" ? 2 : spread);
+    assert.ok(value >= least, `too few ${name}: ${value}`);
+  }
   const missing = [...faults].flatMap(([name, value]) => (value === 0 ? [name] : []));
   assert.ok(missing.length <= volume(faults.size / 10, 0), `never happened: ${missing.join(", ")}`);
   assert.ok((faults.get("standstills") ?? 0) <= (SEEDS / 20) * spread, "too many runs ended standing still");

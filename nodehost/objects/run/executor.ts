@@ -467,9 +467,7 @@ export class Executor {
   #applied(groups: readonly Group[], settled: RequestResult): void {
     const result = appliedOf(settled);
     const nowMs = this.#replica.env.now();
-    let position = -1;
-    for (const group of groups) {
-      position += 1;
+    for (const [position, group] of groups.entries()) {
       if (result instanceof OpError) this.#fail(group, result);
       else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
       else for (const pending of group.calls) this.#answer(pending, settled.index, nowMs);
