@@ -13,6 +13,9 @@ import type { Machine } from "./types.js";
 
 type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 
+/** 400 days, 1 hour, 1 minute, 1 second and 1 millisecond: it changes every field of a Date. */
+const CLOCK_STEP_MS = 34_563_661_001;
+
 export const NEVER: AbortSignal = new AbortController().signal;
 
 /** Disk space for the machines under test. */
@@ -68,14 +71,20 @@ export class SavedFiles implements SnapshotFiles {
 export class Driven {
   readonly machine: Machine;
   readonly found: string[] = [];
+  /** Where `update` made a Date of the present. That is no fault if the Date only goes into a log. */
+  readonly dateReads = new Set<string>();
+  hasThrown = false;
   readonly #commands: readonly Uint8Array[];
   readonly #filler: number;
+  readonly #clockAheadMs: number;
 
-  /** `filler` overwrites the commands. Two machines that keep a view of them differ only if their fillers do. */
-  constructor(machine: Machine, commands: readonly Uint8Array[], filler = 0xa5) {
+  /** Replicas differ in their clocks and in the byte that overwrites commands, so a state that depends on either differs. */
+  constructor(machine: Machine, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
     this.#commands = commands;
-    this.#filler = filler;
+    // Printable, so that two fillers also differ as text.
+    this.#filler = "A".charCodeAt(0) + replicaId;
+    this.#clockAheadMs = (replicaId - 1) * CLOCK_STEP_MS;
   }
 
   /** Applies commands `from` up to, but without, `to`. Returns one text per result. */
@@ -91,6 +100,7 @@ export class Driven {
         if (results.length !== entries.length) this.#note(`${results.length} results for ${entries.length} entries`);
         for (const result of results) texts.push(this.#text(result));
       } catch (error) {
+        this.hasThrown = true;
         this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}`);
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
@@ -157,23 +167,26 @@ export class Driven {
     const { random } = Math;
     const RealDate = Date;
     const { now } = Date;
-    const note = (name: string, error: Error): void => {
-      const caller = callerOf(error);
-      if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller.trim()})`);
-    };
-    const watch = <Value>(name: string, real: () => Value): (() => Value) => {
+    const watch = (name: string, real: () => number): (() => number) => {
       return () => {
-        note(name, new Error());
+        const caller = callerOf(new Error());
+        if (!isPackage(caller)) this.#note(`update uses ${name}: replicas will differ (${caller})`);
         return real();
       };
+    };
+    const presentMs = (name: string, caller: string): number => {
+      const realMs = new RealDate().getTime();
+      if (isPackage(caller)) return realMs;
+      this.dateReads.add(`update uses ${name} (${caller})`);
+      return realMs + this.#clockAheadMs;
     };
     Math.random = watch("Math.random", random);
     Date.now = watch("Date.now", now);
     globalThis.Date = new Proxy(RealDate, {
-      apply: watch("Date()", RealDate),
+      apply: () => new RealDate(presentMs("Date()", callerOf(new Error()))).toString(),
       construct(target, args, newTarget) {
-        if (args.length === 0) note("new Date()", new Error());
-        return Reflect.construct(target, args, newTarget);
+        const given = args.length > 0 ? args : [presentMs("new Date()", callerOf(new Error()))];
+        return Reflect.construct(target, given, newTarget);
       },
     });
     // Serializers recognise a date by `constructor === Date`.
@@ -211,7 +224,7 @@ export function textWithLine(error: unknown): string {
 
 /** The stack frame that called the function in which `error` was created. */
 function callerOf(error: Error): string {
-  return error.stack?.split("\n")[2] ?? "";
+  return error.stack?.split("\n")[2]?.trim() ?? "";
 }
 
 /**

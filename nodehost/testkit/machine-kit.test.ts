@@ -66,23 +66,40 @@ test("finds randomness and the clock", async () => {
   );
 });
 
-test("finds a Date of the present, and accepts a Date of a given time", async () => {
-  const reading = (read: () => unknown) =>
+test("a Date of the present is a problem if it reaches the state, and otherwise a warning", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const reading = (read: (applied: string[]) => unknown) =>
     memory(
       () =>
         new (class extends LogMachine {
           override update(entry: SmEntry): Result | Promise<Result> {
-            read();
+            read(this.applied);
             return super.update(entry);
           }
         })(),
     );
-  const now = reading(() => new Date());
-  await found(now, /uses new Date\(\).*machine-kit\.test/);
-  const text = reading(() => Date());
-  await found(text, /uses Date\(\).*machine-kit\.test/);
+  const fields = ["FullYear", "Month", "Date", "Day", "Hours", "Minutes", "Seconds"] as const;
+  for (const field of fields) {
+    const stored = reading((applied) => applied.push(String(new Date()[`getUTC${field}`]())));
+    await found(stored, /determinism: update uses new Date\(\) \(at .*machine-kit\.test/);
+  }
+  const text = reading((applied) => applied.push(Date().slice(11, 15)));
+  await found(text, /determinism: update uses Date\(\) \(at .*machine-kit\.test/);
   const given = reading(() => assert.ok(new Date(0) instanceof Date && new Date(0).constructor === Date));
   assert.deepEqual(await checkStateMachine(given, COMMANDS), []);
+  assert.equal(warn.mock.callCount(), 0);
+  const logged = reading(() => new Date());
+  assert.deepEqual(await checkStateMachine(logged, COMMANDS), []);
+  const warnings = warn.mock.calls.map((call) => call.arguments[0]);
+  assert.match(warnings.join("\n"), /^in app "log", update uses new Date\(\) \(at .*machine-kit\.test.*result$/);
+});
+
+test("names a method that a machine lacks, and a kind that does not exist", async () => {
+  const without = (name: string) => memory(() => Object.assign(new LogMachine(), { [name]: undefined }));
+  await found(without("close"), /^determinism: a machine of kind "memory" needs close$/);
+  assert.deepEqual(await checkStateMachine(without("lookup"), COMMANDS), []);
+  const app = { ...memory(() => new LogMachine()), kind: "disk" } as unknown as App;
+  await found(app, /^determinism: app "log" has kind disk, expected one of memory, concurrent, onDisk$/);
 });
 
 test("finds results that depend on what another machine of the process did", async () => {
@@ -145,7 +162,7 @@ test("finds results that are missing or not integers, and throws", async () => {
   }
   class Thrower extends LogMachine {
     override update(entry: SmEntry): Result | Promise<Result> {
-      if (entry.index === 20) throw new Error("no");
+      if (entry.index === 18) throw new Error("no");
       return super.update(entry);
     }
   }
@@ -159,7 +176,7 @@ test("finds results that are missing or not integers, and throws", async () => {
   );
   await found(
     memory(() => new Thrower()),
-    /results: update of entry 20 threw: no \(at .*machine-kit\.test\.[jt]s:\d+/,
+    /^results: update of entry 18 threw: no \(at .*machine-kit\.test\.[jt]s:\d+.*$/,
   );
 });
 

@@ -10,7 +10,7 @@
  * recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
-import { createMachine } from "../rsm/create-machine.js";
+import { createMachine, missingMethods } from "../rsm/create-machine.js";
 import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { DiskCheck } from "./machine-kit-disk.js";
@@ -36,6 +36,8 @@ interface Run {
 
 /** After this time, the clock of a machine has another millisecond. */
 const TICK_NS = 2_000_000n;
+
+const KINDS: readonly App["kind"][] = ["memory", "concurrent", "onDisk"];
 
 const NOWHERE: KitDisk = {
   place: async () => ({ dataDir: "" }),
@@ -94,10 +96,13 @@ class Check {
     const middle = await this.#moment(reference, half);
     const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
     for (const problem of reference.found) this.#report("results", problem);
+    // A host stops the replica at this point. Further checks would only report consequences.
+    if (reference.hasThrown) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
     const run = { results, hash: end.hash };
     this.#warnIfBlind([emptyHash, middle.hash, end.hash]);
     await this.#twin(run, emptyHash);
+    this.#tellDateReads(reference.dateReads);
     // A recovery into the state of the snapshot itself would pass even if it did nothing.
     const few = Math.max(0, Math.min(3, half - 1));
     for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
@@ -118,6 +123,16 @@ class Check {
     const why = hashes[0] === undefined ? "its machine has no getHash" : "the commands do not change its getHash";
     const text = `checkStateMachine cannot tell whether a snapshot of app "${this.#app.name}" loses state, because ${why}`;
     process.emitWarning(text, "DrumlineWarning");
+  }
+
+  /** The twin had another clock, so a Date that reaches the state or a result has made it differ. */
+  #tellDateReads(reads: Iterable<string>): void {
+    const differs = this.problems.some(({ check }) => check === "determinism");
+    for (const read of reads) {
+      const text = `in app "${this.#app.name}", ${read}: replicas will differ if it affects the state or a result`;
+      if (differs) this.#report("determinism", read);
+      else process.emitWarning(text, "DrumlineWarning");
+    }
   }
 
   async #onDisk(): Promise<void> {
@@ -219,9 +234,13 @@ class Check {
   }
 
   async #machine(replicaId: number, place: MachinePlace): Promise<Driven> {
-    const machine = await createMachine(this.#app, { shardId: 1, replicaId }, place);
-    // Printable, so that two fillers also differ as text.
-    return new Driven(machine, this.#commands, "A".charCodeAt(0) + replicaId);
+    const { name, kind } = this.#app;
+    if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
+    const made = await createMachine(this.#app, { shardId: 1, replicaId }, place);
+    // A machine that is never read needs no lookup.
+    const missing = missingMethods(kind, made.machine).filter((method) => method !== "lookup");
+    if (missing.length > 0) throw new Error(`a machine of kind "${kind}" needs ${missing.join(", ")}`);
+    return new Driven(made, this.#commands, replicaId);
   }
 
   #same(check: MachineProblem["check"], found: readonly string[], expected: readonly string[]): void {
