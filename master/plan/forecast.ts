@@ -133,7 +133,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
     ctx.notePlaced(to);
     if (role !== "witness") ctx.room.assume(to, shardId);
     const { replicas = 0, bytes = 0 } = found.arrivals.get(to) ?? {};
-    const sizeBytes = role === "witness" ? 0 : (ctx.current.leaderOf(shardId)?.info.load?.sizeBytes ?? 0);
+    const sizeBytes = role === "witness" ? 0 : (ctx.view.image.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0);
     found.arrivals.set(to, { replicas: replicas + 1, bytes: bytes + sizeBytes });
   }
   if (worse) found.crowded.push(shardId);

@@ -97,7 +97,7 @@ function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId
     const shard = db.shards.get(shardId);
     // The data of a replica that has moved away stays for a while.
     if (shard?.confirmed?.removed.has(replicaId) === true) continue;
-    if (shard === undefined || role === "witness" || ctx.current.leaderOf(shardId)?.info.load === undefined) continue;
+    if (shard === undefined || role === "witness" || image.lastLeaderOf(shardId)?.info.load === undefined) continue;
     const taken = new Set(image.replicasOf(shardId).map(({ hostId }) => hostId));
     const staying = [...taken].filter((hostId) => !lost.includes(hostId));
     const request = { role, shardId, spec: shard.spec, taken, staying, avoid: "", limited: false };

@@ -96,6 +96,23 @@ for (const name of ["disk", "heap"] as const) {
   });
 }
 
+test("the sizes of shards still count in forecasts while the shards have no leader", () => {
+  const leaderless = (share: number): Sized => {
+    const s = new Sized("disk", 4, many(4));
+    s.fill(share, "h1", "h2", "h3", "h4");
+    const { image } = s.world.master();
+    for (const shard of s.world.shards.values()) shard.leader = 0;
+    for (const host of s.world.hosts.values()) image.onReport(s.world.reportOf(host));
+    assert.ok(!image.leaderOf(1, () => true));
+    return s;
+  };
+  assert.match(leaderless(0.88).notes, /if the machine of host h\d is lost, the others have no room/);
+  const { world } = leaderless(0.5);
+  const { arrivals } = atOnce(forecastDrain(world.view(), world.nowMs, ["h1"]));
+  const bytes = [...arrivals.values()].map(({ bytes }) => bytes);
+  assert.deepEqual(bytes, [500 * MB, 500 * MB, 500 * MB]);
+});
+
 test("copies under way count, so that a host is not filled by several at once", () => {
   const s = new Sized("disk", 3, many(4));
   join(s.world, 4);
