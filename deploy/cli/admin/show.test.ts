@@ -136,3 +136,17 @@ test("status does not count shards as healthy whose state the master does not kn
   const following = answering({ mode: "following" });
   assert.equal((await following.status()).shardsUnknown, true, "also for a master before 0.6");
 });
+
+test("status says once that the scheduler is paused, and keeps the operator's reason as it is", async (t) => {
+  const { responseSerialize, responseDeserialize } = MASTER_SERVICE.status;
+  for (const [mode, reason, shown] of [
+    ["paused", "paused: ticket 7, paused: by Ann", "paused: ticket 7, paused: by Ann"],
+    ["observeOnly", "no NATS; paused: observeOnly: a test", "observeOnly: no NATS; paused: observeOnly: a test"],
+    ["running", "", "running"],
+  ] as const) {
+    const output = new Printed();
+    const masters = fakeMasters(t, () => responseDeserialize(responseSerialize({ mode, reason })));
+    await showStatus(output, masters);
+    assert.equal(output.lines[1], `masters    no leader known; ${shown}`);
+  }
+});

@@ -29,11 +29,11 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   }
   await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
-  // The reason of a pause begins with that word, too.
-  const why = reason === "" ? "" : `: ${output.named(reason).replace(`${mode}: `, "")}`;
+  // The reason of a pause already begins with the mode.
+  const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
   output.line(
-    `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${mode}${why}`,
+    `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${modeText}`,
   );
   output.line(`NATS       ${busConnected ? "connected" : output.paint("red", "not connected")}`);
   if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
