@@ -5,8 +5,9 @@
  * clients, counters, the last number of each sender, staged rows and garbage. So it leaves out only what it knows to be
  * its sibling's.
  *
- * Invariants: the result does not depend on the replica, or on the entries that it has applied since the seal. Memory
- * holds one chunk, and one bit for each collection and incarnation of the sibling.
+ * Invariants: apart from the order of objects and rows, the result does not depend on the replica, or on the entries
+ * that it has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation of the
+ * sibling.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { defineObject } from "../../../shared/objects/define.js";
+import { MEMORY_USE } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { readTaskError } from "./failures.js";
@@ -121,6 +122,19 @@ test("the budget shrinks when the application's own data fills the heap, and gro
   assert.ok(used("effects") < 3 * MIB, `${used("effects")}`);
   heap.collected(4 * MIB);
   await shards.call("1", "begin", ["hang", 100]);
+});
+
+test("decoded objects do not shrink the budget, and a cache that shards share counts once", async (t) => {
+  const { shards, heap, used, flood } = open(32 * MIB);
+  const cache = { bytes: 10 * MIB, bytesMax: 10 * MIB, tidy() {} };
+  for (const shardId of SHARDS) {
+    await shards.call(`${shardId}`, "nothing");
+    t.mock.method(shards.machine(shardId), MEMORY_USE, () => ({ heapBytes: 0, gapBytes: 0, outsideBytes: 0, cache }));
+  }
+  heap.collected(19 * MIB);
+  assert.match(await flood(() => shards.call("1", "begin", ["hang", 100])), HINT);
+  // 45 % of what 9 MiB leave of 85 % of the heap are 8.2 MiB.
+  assert.ok(used("effects") > 7 * MIB && used("effects") < 9 * MIB, `${used("effects")}`);
 });
 
 test("undelivered messages, failed messages and stored answers are refused within the heap", async () => {

@@ -9,14 +9,14 @@
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { HEAP_SHARES } from "../../../shared/types/heap.js";
+import { HEAP_SHARES, type HeapUser, MEMORY_USE } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
 /** The budget of a shard's whole outbox is that of this many links. */
 export const FULL_LINKS_MAX = 4;
 
-type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers">;
+type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & HeapUser;
 
 interface Kind {
   /** The budget of a shard whose host has room. */
@@ -134,8 +134,10 @@ export class HeapBudgets {
     const usable = HEAP_SHARES.full * this.#limitBytes;
     this.#room = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
+      // Decoded objects give their room up when work needs it.
+      const neededBytes = liveBytes - this.#cacheBytes();
       // Counted bytes may lie outside of the heap, as large arguments do.
-      const room = (kind: ShardBudget): number => usable - Math.max(0, liveBytes - this.#sum(kind));
+      const room = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
       Object.assign(this.#room, byKind(room));
     });
   }
@@ -188,6 +190,11 @@ export class HeapBudgets {
       });
     }
     return this.#sums[kind] + (kind === "effects" ? PROPOSED_FACTOR * this.#proposedBytes : 0);
+  }
+
+  #cacheBytes(): number {
+    const caches = new Set([...this.#machines].map((machine) => machine[MEMORY_USE]?.().cache));
+    return [...caches].reduce((sum, cache) => sum + (cache?.bytes ?? 0), 0);
   }
 
   #sum(kind: ShardBudget): number {
