@@ -1,6 +1,7 @@
 /** What Drumline's state machines say that they take of the heap, against V8's own count. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { KvMachine } from "../../nodehost/apps/kv/kv.js";
@@ -12,7 +13,10 @@ import { kvPut } from "./sim-cluster.js";
 setFlagsFromString("--expose-gc");
 const collect: () => void = runInNewContext("gc");
 
-function liveBytes(): number {
+/** The test runner keeps an entry for each promise, and drops it only in the turn after the promise was collected. */
+async function liveBytes(): Promise<number> {
+  collect();
+  await setImmediate();
   collect();
   return getHeapStatistics().used_heap_size;
 }
@@ -28,9 +32,9 @@ const measured: unknown[] = [];
 async function compare(estimate: () => number, fill: (round: number) => Promise<void> | void): Promise<void> {
   measured.push(estimate);
   await fill(0);
-  const [estimated, live] = [estimate(), liveBytes()];
+  const [estimated, live] = [estimate(), await liveBytes()];
   await fill(1);
-  const ratio = (estimate() - estimated) / (liveBytes() - live);
+  const ratio = (estimate() - estimated) / ((await liveBytes()) - live);
   assert.ok(ratio > 0.75 && ratio < 1.3, `the estimate is ${ratio} of the heap`);
 }
 
