@@ -15,7 +15,7 @@ import { warn } from "./warn.js";
 
 /** At a lower rate one chunk takes so long that the receiver considers the stream stalled. */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
-const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
+export const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;
 

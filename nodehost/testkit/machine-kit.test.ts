@@ -98,6 +98,14 @@ test("names a method that a machine lacks, and a kind that does not exist", asyn
   const without = (name: string) => memory(() => Object.assign(new LogMachine(), { [name]: undefined }));
   await found(without("close"), /^determinism: a machine of kind "memory" needs close$/);
   assert.deepEqual(await checkStateMachine(without("lookup"), COMMANDS), []);
+  await found(without("saveSnapshot"), /^snapshot: .*saveSnapshot is not a function/);
+  const batchOnly = memory(() => {
+    const machine = new LogMachine();
+    const update = machine.update.bind(machine);
+    const updateBatch = (entries: readonly SmEntry[]) => Promise.all(entries.map(update));
+    return Object.assign(machine, { update: undefined, updateBatch });
+  });
+  assert.deepEqual(await checkStateMachine(batchOnly, COMMANDS), []);
   const app = { ...memory(() => new LogMachine()), kind: "disk" } as unknown as App;
   await found(app, /^determinism: app "log" has kind disk, expected one of memory, concurrent, onDisk$/);
 });

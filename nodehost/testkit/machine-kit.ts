@@ -10,7 +10,8 @@
  * recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
-import { createMachine, missingMethods } from "../rsm/create-machine.js";
+import { KINDS } from "../api/check-options.js";
+import { createMachine } from "../rsm/create-machine.js";
 import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { DiskCheck } from "./machine-kit-disk.js";
@@ -36,8 +37,6 @@ interface Run {
 
 /** After this time, the clock of a machine has another millisecond. */
 const TICK_NS = 2_000_000n;
-
-const KINDS: readonly App["kind"][] = ["memory", "concurrent", "onDisk"];
 
 const NOWHERE: KitDisk = {
   place: async () => ({ dataDir: "" }),
@@ -237,9 +236,8 @@ class Check {
     const { name, kind } = this.#app;
     if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
     const made = await createMachine(this.#app, { shardId: 1, replicaId }, place);
-    // A machine that is never read needs no lookup.
-    const missing = missingMethods(kind, made.machine).filter((method) => method !== "lookup");
-    if (missing.length > 0) throw new Error(`a machine of kind "${kind}" needs ${missing.join(", ")}`);
+    // Any other missing method is reported by the check that calls it.
+    if (typeof made.machine?.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     return new Driven(made, this.#commands, replicaId);
   }
 
