@@ -55,6 +55,30 @@ test("a hanging write is given up, also in a process that stalls repeatedly", ()
   assert.deepEqual(starved.overdue, ["a write"]);
 });
 
+test("rounding never makes the watch wait for no time, and a hanging write is given up", () => {
+  for (let deadlineMs = 2_100; deadlineMs < 2_110; deadlineMs++) {
+    for (let earlier = 0; earlier < 40; earlier++) {
+      const clock = new ManualEnv();
+      const { timers } = clock.env;
+      const after: typeof timers.after = (delayMs, call) => {
+        assert.ok(delayMs >= 1, `a timer of ${delayMs} ms: deadline ${deadlineMs} ms, ${earlier} earlier writes`);
+        return timers.after(delayMs, call);
+      };
+      const overdue: string[] = [];
+      const watch = new Watch({ ...clock.env, timers: { ...timers, after } }, deadlineMs, (what) => overdue.push(what));
+      for (let i = 0; i < earlier; i++) {
+        watch.end(watch.begin("an earlier write"));
+        clock.advance(1_000);
+      }
+      watch.begin("a write");
+      clock.advance(deadlineMs - 1);
+      assert.deepEqual(overdue, []);
+      clock.advance(20);
+      assert.deepEqual(overdue, ["a write"]);
+    }
+  }
+});
+
 test("a log whose host is suspended during a write accepts the end of the write, and continues", async () => {
   const host = new Host();
   const { db, last } = await sixFrames(host);

@@ -74,14 +74,12 @@ export class Watch {
     this.#armed = false;
     if (this.#stopped) return;
     const now = this.#clock();
-    let oldest: number | undefined;
-    for (const { what, sinceMs } of this.#running.values()) {
-      if (now - sinceMs >= this.#deadlineMs) {
-        this.#overdue(what);
-        return;
-      }
-      oldest = Math.min(oldest ?? sinceMs, sinceMs);
-    }
-    if (oldest !== undefined) this.#arm(oldest + this.#deadlineMs - now);
+    // Operations are in the order of their start, so the first is the oldest.
+    const [oldest] = this.#running.values();
+    if (oldest === undefined) return;
+    // One value decides and sets the timer: two expressions could round to "not yet" and "no time left".
+    const remainingMs = this.#deadlineMs - (now - oldest.sinceMs);
+    if (remainingMs > 0) this.#arm(remainingMs);
+    else this.#overdue(oldest.what);
   }
 }

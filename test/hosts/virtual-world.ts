@@ -9,6 +9,7 @@ import { setImmediate } from "node:timers";
 import * as zlib from "node:zlib";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { type Env, type Logger, noMetrics, type Random, type TimerHandle } from "../../shared/env/env.js";
+import { Instant } from "../kit/instant.js";
 
 /**
  * Shortest delay of a timer. Code that waits for a remaining time would loop for ever if rounding swallowed a tiny
@@ -47,6 +48,7 @@ export class VirtualWorld {
   #skippedMs = 0;
   #order = 0;
   readonly #heap: Timer[] = [];
+  readonly #instant = new Instant();
 
   constructor(seed: number) {
     this.random = seededRandom(seed);
@@ -184,6 +186,7 @@ export class VirtualWorld {
 
   async #fire(timer: Timer): Promise<void> {
     this.#nowMs = Math.max(this.#nowMs, timer.atMs);
+    this.#instant.count(this.#nowMs);
     this.#fired += 1;
     timer.call();
     await settled();

@@ -6,6 +6,7 @@ import { type BlockBody, BlockBuilder, type EntryBlock, EntryType, sealBlock } f
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
+import { Instant } from "../kit/instant.js";
 import { Ambush } from "./ambush.js";
 import { Checks } from "./checks.js";
 import { createInvariants } from "./invariants/index.js";
@@ -57,6 +58,7 @@ export class SimulatedWorld implements World {
   /** False once the final liveness phase begins. */
   faults = true;
   stirred = false;
+  readonly #instant = new Instant();
   #failure: { readonly error: unknown } | undefined;
 
   constructor(deps: WorldDeps) {
@@ -134,6 +136,7 @@ export class SimulatedWorld implements World {
     const event = this.queue.pop();
     if (event === undefined) return false;
     this.now = event.time;
+    this.#instant.count(this.now);
     if (event.nodeId !== 0 && event.kind !== EventKind.Restart && this.#held(event)) return true;
     switch (event.kind) {
       case EventKind.Message:
