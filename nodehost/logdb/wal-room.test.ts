@@ -154,7 +154,30 @@ test("zeros are written twice as fast as the log fills its segment, in steps of 
   assert.equal(stepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 2 * MiB }), 8 * MiB);
   // The log is already waiting for the segment.
   assert.equal(stepBytes({ zerosLeft: 10 * MiB, roomLeft: 0, filled: 4 * MiB }), 20 * MiB);
+  assert.equal(stepBytes({ zerosLeft: 200 * MiB, roomLeft: 0, filled: 0 }), 32 * MiB);
 });
+
+for (const [what, before] of [
+  ["is begun for it", 0],
+  ["was begun ahead", 5],
+] as const) {
+  test(`an append that does not fit waits few rounds of the event loop for a segment that ${what}`, async () => {
+    const host = new Host();
+    const db = await host.open({ segmentSizes: { firstBytes: 16 * MIB, maxBytes: 32 * MIB } });
+    await db.append([create(A), create(B), create(C)]);
+    let syncs = 0;
+    host.disk.fault = ({ kind }) => {
+      if (kind === "sync") syncs += 1;
+      return undefined;
+    };
+    const fill = (key: ReplicaKey, count: number) =>
+      db.append(Array.from({ length: count }, (_, i) => entry(key, i + 1, 2 * MIB)));
+    await Promise.all([fill(A, before), fill(B, 9)]);
+    assert.equal(host.used()[1]?.length, 32 * MIB);
+    assert.ok(syncs <= 6, `${syncs} steps`);
+    await db.close();
+  });
+}
 
 test("the zeros of a new segment are written in parallel: each wait costs a round of the event loop", async () => {
   const host = new Host();

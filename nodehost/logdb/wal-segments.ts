@@ -24,6 +24,8 @@ import type { Watch } from "./wal-watch.js";
 const ZERO_PIECE_BYTES = 32 * 1024;
 /** Minimum size of a step, which ends with a sync. Steps are larger only if appends would otherwise have to wait. */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
+/** A step has the deadline of a write, also on a slow disk. */
+const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const HEADWAY = 2;
 
 export const SEGMENTS_ROW = "segments";
@@ -142,7 +144,7 @@ export class SegmentSet {
    * Creates and lists an empty segment for at least `minBytes`. `roomLeft` returns the free bytes of the current
    * segment: the new one is written fast enough to be ready before they are used up, if possible. DL_ERR_DISK_FULL.
    */
-  prepare(minBytes: number, roomLeft: () => number = () => Number.MAX_SAFE_INTEGER): Promise<Segment> {
+  prepare(minBytes: number, roomLeft: () => number): Promise<Segment> {
     return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, roomLeft));
   }
 
@@ -382,7 +384,7 @@ export function stepBytes(now: {
   readonly filled: number;
 }): number {
   const stepsLeft = now.roomLeft / Math.max(1, now.filled);
-  const bytes = (HEADWAY * now.zerosLeft) / Math.max(1, stepsLeft);
+  const bytes = Math.min(ZERO_STEP_BYTES_MAX, (HEADWAY * now.zerosLeft) / Math.max(1, stepsLeft));
   return Math.max(ZERO_STEP_BYTES_MIN, Math.ceil(bytes / ZERO_PIECE_BYTES) * ZERO_PIECE_BYTES);
 }
 

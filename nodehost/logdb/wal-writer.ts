@@ -54,6 +54,8 @@ export class WalWriter {
   #prepareAfterMs = 0;
   /** The disk had no space for the next segment at the last attempt. */
   #noNext = false;
+  /** An append waits for the next segment. */
+  #rotating = false;
   #triesLater = false;
   #failed: (error: unknown) => void = () => {};
   #stopped = false;
@@ -149,7 +151,9 @@ export class WalWriter {
   async rotate(frameBytes: number): Promise<void> {
     const checkpoint = measureCheckpoint(this.#table);
     const need = checkpoint.totalBytes + frameBytes;
+    this.#rotating = true;
     const spare = await this.#spare;
+    this.#rotating = false;
     this.#spare = undefined;
     const fits = spare !== undefined && usable(spare.length, true) >= Math.max(need, checkpoint.totalBytes * 2);
     const segment = fits ? spare : await this.#prepareNow(Math.max(need, checkpoint.totalBytes * 4));
@@ -186,8 +190,9 @@ export class WalWriter {
     if (this.#stopped) return;
     if (this.#spare !== undefined || this.#offset <= (this.#segment?.length ?? 0) / 2) return;
     if (this.#env.now() < this.#prepareAfterMs) return;
-    // After a full disk, proposals wait for the new segment: report no room left, so that it is written at full speed.
-    const roomLeft = (): number => (this.#noNext ? 0 : (this.#segment?.length ?? 0) - this.#offset);
+    // While an append waits for the new segment, or proposals do after a full disk, report no room left, so that it is
+    // written at full speed.
+    const roomLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
     this.#spare = this.#segments.prepare(0, roomLeft).then(
       (segment) => {
         this.#noNext = false;
@@ -223,7 +228,7 @@ export class WalWriter {
     if (this.#env.now() < this.#prepareAfterMs) throw new OpError("DL_ERR_DISK_FULL", "no room for a new segment");
     try {
       const used = bytes + SEAL_BYTES;
-      return await this.#segments.prepare(used + Math.min(RESERVE_BYTES_MAX, Math.ceil(used / 15)));
+      return await this.#segments.prepare(used + Math.min(RESERVE_BYTES_MAX, Math.ceil(used / 15)), () => 0);
     } catch (error) {
       if (isOpError(error)) this.#tryLater();
       throw error;

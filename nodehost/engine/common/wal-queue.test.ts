@@ -8,7 +8,7 @@ import { FatalStorageError, OpError } from "../../../shared/errors.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import { BOOTSTRAP, hard, logText, makeBlock, makeSnapshot, settle } from "../../testkit/logdb/support.js";
-import { mergeUpdates, WalQueue } from "./wal-queue.js";
+import { APPEND_BYTES, mergeUpdates, WalQueue } from "./wal-queue.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
 const START: LogUpdate = {
@@ -156,6 +156,30 @@ test("one append is in progress; later updates form the next one, reported in or
   );
   await log.succeed();
   assert.deepEqual(done, ["a", "b", "d", "c"]);
+});
+
+test("many large updates go into several appends, in order, also when the disk fills up in between", async () => {
+  const { log, errors, done, queue, add } = setup();
+  const blocks = [makeBlock(1, 1, 1, { bytes: APPEND_BYTES / 16 })];
+  const shardIds = Array.from({ length: 40 }, (_, i) => i + 1);
+  for (const shardId of shardIds) queue.add({ shardId, replicaId: 1, blocks }, () => done.push(`${shardId}`));
+  let isIdle = false;
+  void queue.whenIdle().then(() => {
+    isIdle = true;
+  });
+  add(40, 2, "40 again");
+  await log.succeed();
+  assert.deepEqual([done.length, isIdle], [16, false]);
+  await log.fail(new OpError("DL_ERR_DISK_FULL"));
+  assert.equal(queue.diskFull, true);
+  queue.retry();
+  await log.succeed();
+  await log.succeed();
+  assert.deepEqual(
+    log.appends.map((updates) => updates.map(({ shardId }) => shardId)),
+    [shardIds.slice(0, 16), shardIds.slice(16, 32), shardIds.slice(16, 32), shardIds.slice(32)],
+  );
+  assert.deepEqual([done, errors, queue.diskFull], [[...shardIds.map(String), "40 again"], [], false]);
 });
 
 test("nothing is written before start, and an empty queue writes nothing", async () => {

@@ -1,6 +1,6 @@
 /**
  * Group commit: one append to the log at a time, and all updates that arrive in the meantime are merged into the next
- * one.
+ * one, up to `APPEND_BYTES`.
  *
  * Invariants:
  * - The updates of a replica reach the log, and are reported as durable, in the order of `add`.
@@ -18,6 +18,12 @@ export interface AppendOptions {
   /** If the disk is full, drop this update instead of keeping it for later. Nothing of it is written then. */
   readonly refuseWhenFull?: boolean;
 }
+
+/**
+ * An append takes no further replica once its entries have this size. Each replica bounds its own entries, but those of
+ * all together could exceed the largest frame of the log, or take longer to write than the log waits.
+ */
+export const APPEND_BYTES = 32 * 1024 * 1024;
 
 const NO_OPTIONS: AppendOptions = {};
 
@@ -62,6 +68,12 @@ class Waiting implements ReplicaKey {
     return has(this.newest) || this.earlier?.some(has) === true;
   }
 
+  get entryBytes(): number {
+    let bytes = entryBytesOf(this.newest);
+    if (this.earlier !== undefined) for (const update of this.earlier) bytes += entryBytesOf(update);
+    return bytes;
+  }
+
   get asked(): readonly Asked[] {
     return this.laterAsked === undefined ? [this.firstAsked] : [this.firstAsked, ...this.laterAsked];
   }
@@ -100,6 +112,22 @@ class Batch {
     for (const update of later.earlier ?? []) waiting.join(update);
     waiting.join(later.newest);
     waiting.laterAsked = [...(waiting.laterAsked ?? []), ...later.asked];
+  }
+
+  /** Removes and returns the replicas that are too much for one append. Only `list` is of use afterwards. */
+  cut(): Batch {
+    const rest = new Batch();
+    let bytes = 0;
+    let count = 0;
+    for (const waiting of this.list) {
+      if (bytes >= APPEND_BYTES) rest.addAll(waiting);
+      else {
+        bytes += waiting.entryBytes;
+        count += 1;
+      }
+    }
+    this.list.length = count;
+    return rest;
   }
 
   updates(): LogUpdate[] {
@@ -257,20 +285,20 @@ export class WalQueue {
       return;
     }
     const batch = this.#waiting;
-    this.#waiting = new Batch();
+    this.#waiting = batch.cut();
     this.#write(batch, true);
   }
 
-  /** `isAll` means that the batch contains all waiting updates. */
-  #write(batch: Batch, isAll: boolean): void {
+  /** `isRegular` is false for the batch of `#writeSmall`, whose success does not show that the disk has room. */
+  #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
     this.#logDb.append(batch.updates()).then(
-      () => this.#settled(batch, isAll),
+      () => this.#settled(batch, isRegular),
       (error: unknown) => {
         this.#inFlight = false;
         if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#putBack(batch);
         else this.#fail(batch, error);
-        if (isAll) this.#writeSmall();
+        if (isRegular) this.#writeSmall();
         this.#release();
       },
     );
@@ -298,9 +326,9 @@ export class WalQueue {
     for (const waiting of since.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
   }
 
-  #settled(batch: Batch, isAll = true): void {
+  #settled(batch: Batch, isRegular = true): void {
     this.#inFlight = false;
-    if (isAll) this.#diskFull = false;
+    if (isRegular) this.#diskFull = false;
     for (const waiting of batch.list) waiting.settled();
     this.#onSettled();
     this.start();
@@ -328,6 +356,12 @@ function refused({ asked }: Waiting): boolean {
   if (!asked.some((a) => a.options.refuseWhenFull === true)) return false;
   for (const { options } of asked) options.failed?.(new OpError("DL_ERR_DISK_FULL"));
   return true;
+}
+
+function entryBytesOf({ blocks }: LogUpdate): number {
+  let bytes = 0;
+  if (blocks !== undefined) for (const block of blocks) bytes += block.bytes.length;
+  return bytes;
 }
 
 function isOf(waiting: Waiting, { shardId, replicaId }: ReplicaKey): boolean {
