@@ -64,6 +64,11 @@ export class DiskRoom {
     return this.#refusal.error;
   }
 
+  /** The error for all proposals of a shard that fills the log, until a snapshot has freed it. */
+  logRefusal(shardId: ShardId): OpError | undefined {
+    return this.#replicas.get(shardId)?.snapshotter.burden?.refusal;
+  }
+
   /** Lets the log give back what it holds beyond a short segment. */
   shrinkLog(): void {
     this.#shrinker.request();

@@ -85,6 +85,7 @@ test("a shard with failing snapshots is refused and named when it fills the log;
   assert.match(refusal.message, /shard 2 fills the log of this host; its snapshots fail: .*cannot encode the state/);
   assert.match(host.getShardInfo(2).waiting, /writes are refused.*cannot encode the state/);
   assert.match(host.stats(2).waiting, /writes are refused/);
+  assert.deepEqual([host.diskRoom.logRefusal(2)?.message, host.diskRoom.logRefusal(1)], [refusal.message, undefined]);
 
   const written = (): number => host.getNodeHostInfo({ skipLogInfo: true }).log.bytesWritten;
   const before = written();

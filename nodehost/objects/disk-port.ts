@@ -16,7 +16,7 @@ export function diskPort(
   host: ObjectHost,
   shardId: ShardId,
   machine: MachineFile,
-): Pick<ReplicaPort, "disk" | "propose" | "compact"> {
+): Pick<ReplicaPort, "disk" | "logRefusal" | "propose" | "compact"> {
   const { diskRoom, heapRoom } = host;
   const session = host.getNoOPSession(shardId);
   const hasFreePages = (): boolean => machine.hasFreePages === true;
@@ -28,6 +28,7 @@ export function diskPort(
   if (machine.rewrite !== undefined) diskRoom.shrinkLog();
   return {
     disk,
+    logRefusal: () => diskRoom.logRefusal(shardId),
     // A request that fails is made again at the next start of the replica.
     compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
     propose(entry, timeoutMs, settled, onlyDeletes = false) {

@@ -54,6 +54,7 @@ export class ObjectShards {
   aheadMs = 0;
   /** The disk has room only for deletions. */
   isDiskFull = false;
+  logRefusal: OpError | undefined;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -190,6 +191,7 @@ export class ObjectShards {
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
       disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },
+      logRefusal: () => this.logRefusal,
       readPoint: async () => {},
       propose: (cmd, _, settled, onlyDeletes = false) =>
         this.env.timers.after(this.commitMs, () => {

@@ -154,6 +154,11 @@ export class Executor {
   #sweeping = false;
   /** Set during a turn in which the disk has room only for deletions. */
   #fullDisk: ReplicaPort["disk"];
+  /**
+   * Set during a turn in which the log takes no outcome. Commands are refused before they run, or their retries would
+   * take the processor from the snapshot that frees the log.
+   */
+  #fullLog: OpError | undefined;
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
     const { election, application, courier, counters } = parts;
@@ -281,6 +286,7 @@ export class Executor {
     }
     const { env, disk } = this.#replica;
     this.#fullDisk = disk?.lacksRoom() === true ? disk : undefined;
+    this.#fullLog = this.#fullDisk === undefined ? this.#replica.logRefusal?.() : undefined;
     const now = shardTime(this.#replica);
     const endMs = env.now() + TURN_MS;
     let groups: Group[] = [];
@@ -407,6 +413,7 @@ export class Executor {
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
+    if (this.#fullLog !== undefined) return this.#fullLog;
     const { machine, budgets } = this.#replica;
     const { answers, level } = machine;
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;

@@ -57,6 +57,8 @@ export interface ReplicaPort {
   wasRemoved(replicaId: number): boolean;
   /** While `lacksRoom`, only deletions are proposed. `refuse` returns the error for all else. Undefined without a disk. */
   readonly disk?: { lacksRoom(): boolean; refuse(): OpError };
+  /** The error that `propose` would end with, because the shard fills the log. Undefined without a disk. */
+  logRefusal?(): OpError | undefined;
   /** `onlyDeletes`: the disk lacks room, and the caller has made sure that the entry may be written all the same. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
