@@ -152,6 +152,19 @@ test("an object whose string would take more heap stays a tree, whether it is ev
   }
 });
 
+test("a long text stays a tree, so that a view of it holds no second copy", () => {
+  const [changed, loaded] = [open(64 * MIB), open(0)];
+  put(changed.table, "k", { text: "x".repeat(500_000) });
+  const value = changed.table.get("a", "k");
+  const view = changed.table.view();
+  changed.cache.bytesMax = 0;
+  changed.cache.tidy();
+  assert.equal(changed.cache.bytes, 0);
+  assert.equal(changed.table.get("a", "k"), value);
+  for (const entry of view) loaded.table.load(entry, 500_100);
+  assert.deepEqual([loaded.table.get("a", "k")?.state, loaded.cache.bytes], [value?.state, 0]);
+});
+
 test("texts of medium size count the gaps that they leave in pages", () => {
   const { table } = open(0);
   for (let n = 0; n < 10; n++) put(table, `${n}`, { text: "x".repeat(90_000) });

@@ -4,8 +4,8 @@
  * when it is used, and stays so in a `SlotCache`. It is encoded again when the cache evicts it, or for a view. Small
  * values share their strings (pages.ts).
  *
- * Invariants: no reader can tell in which form a value rests. A value whose string would take more heap than its tree,
- * as with a Uint8Array, rests as a tree. `footprint` counts each value as it rests; the cache counts the rest.
+ * Invariants: no reader can tell in which form a value rests. A value whose string would save next to no heap, as with
+ * a Uint8Array or a long text, rests as a tree. `footprint` counts each value as it rests; the cache counts the rest.
  */
 
 import { firstOf, type KeyRange, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
@@ -21,6 +21,11 @@ const SLICE_BYTES = 64 * 1024;
 const SLOT_BYTES = 150;
 /** Up to this size no tree is much smaller than its string, so the tree is not measured. */
 const SMALL_BYTES = 256;
+/**
+ * A tree rests as it is unless it is this many times as large as its string. A change of form doubles a value while a
+ * view holds the other form, so it must be worth that.
+ */
+const TREE_RATIO_MAX = 1 + 1 / 64;
 /**
  * Measuring a value at every change would cost more than the change. It is measured again when its changes add up to
  * `share` of its size. That allowance doubles, up to `sizes` times its size, as long as the size stays within `share`.
@@ -152,7 +157,7 @@ class Slot<Value> extends CachedSlot {
     const treeBytes = memory.heapBytes + memory.gapBytes;
     if (this.body !== undefined) return SLOT_BYTES + treeBytes + memory.outsideBytes;
     const encodedBytes = kind.encode(this.value).length;
-    const isTree = treeBytes < stringBytesOf(encodedBytes);
+    const isTree = restsAsTree(treeBytes, encodedBytes);
     this.count(isTree ? { ...memory, encodedBytes } : encodedBytes);
     return SLOT_BYTES + (isTree ? 0 : treeBytes - (this.isPaged ? 0 : stringBytesOf(encodedBytes)));
   }
@@ -242,12 +247,12 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   /**
-   * Sets a value from its encoding. It is decoded only if its tree, of at least `leastHeapBytes`, may be smaller. Small
+   * Sets a value from its encoding. It is decoded only if its tree, of at least `leastHeapBytes`, may rest. Small
    * values load fastest in the order of their keys.
    */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];
-    const isString = length <= Math.max(SMALL_BYTES, leastHeapBytes);
+    const isString = length <= Math.max(SMALL_BYTES, leastHeapBytes / TREE_RATIO_MAX);
     const tree = isString ? undefined : treeOf(kind, kind.decode(prefix, key, bytes), length);
     const mayAppend =
       tree === undefined && Pages.fits(key, length) && (found.items.size === 0 || !found.items.has(key));
@@ -367,12 +372,16 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
   };
 }
 
-/** Undefined unless the value takes less heap as a tree than as a string. */
+/** Undefined unless the value rests as a tree. */
 function treeOf<Value>(kind: ValueKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
   if (encodedBytes <= SMALL_BYTES) return undefined;
   const memory = kind.memoryOf(value);
-  const isTree = memory.heapBytes + memory.gapBytes < stringBytesOf(encodedBytes);
+  const isTree = restsAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
   return isTree ? new Tree(value, { ...memory, encodedBytes }) : undefined;
+}
+
+function restsAsTree(treeBytes: number, encodedBytes: number): boolean {
+  return treeBytes < TREE_RATIO_MAX * stringBytesOf(encodedBytes);
 }
 
 function restingOf<Value>(item: Item<Value>): number | Footprint {
