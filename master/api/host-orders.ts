@@ -138,7 +138,9 @@ function* drain({ env, view }: OrderContext, request: HostStateRequest, hosts: C
   const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
   const forecast = yield* forecastDrain(view, view.detector.effectiveMs, all);
   const commands: Command[] = [{ kind: "drainHosts", hostIds, draining: true, reason, atMs: env.wallClockMs() }];
-  return { commands, plan: drainLines(forecast), against: againstDrain(forecast) };
+  const plan = drainLines(forecast);
+  if (view.db.scheduler.paused) plan.push("warning: the scheduler is paused, so no member leaves until it is resumed");
+  return { commands, plan, against: againstDrain(forecast) };
 }
 
 function isDraining(host: HostRecord): boolean {

@@ -104,7 +104,11 @@ describe("commands for shards and hosts", () => {
     const forecast = await change(["voters", "witnesses"], { voters: 3, witnesses: 0, dryRun: true });
     assert.equal(forecast.plan.length, 2);
     assert.equal(forecast.shard?.voters, 2);
+    const drain = { hostIds: [d.hosts.get(0)?.hostId ?? ""], wanted: "draining", dryRun: true, force: true, ...WHO };
+    const drainPlan = async () => (await d.call(MASTER_SERVICE.setHostState, drain)).plan.join("\n");
+    assert.doesNotMatch(await drainPlan(), /paused/);
     await d.call(MASTER_SERVICE.setScheduler, { paused: true, ...WHO });
+    assert.match(await drainPlan(), /warning: the scheduler is paused/);
     const status = await d.status();
     assert.deepEqual([status.mode, status.reason], ["paused", "paused: test (by ann@ops)"]);
     await change(["voters", "witnesses"], { voters: 3, witnesses: 0 });
