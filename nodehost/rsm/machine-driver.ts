@@ -101,7 +101,7 @@ export class Driven {
         for (const result of results) texts.push(this.#text(result));
       } catch (error) {
         this.hasThrown = true;
-        this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}`);
+        this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}. Refuse a command with a result`);
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
       // `cmd` is valid during the call only: overwriting it exposes a machine that keeps the view.
@@ -207,7 +207,7 @@ export class Driven {
       this.#note(`a result's value is ${String(result?.value)}, expected an integer`);
     }
     const data = result?.data;
-    return `${String(result?.value)}:${data === undefined ? "-" : [...data].join(",")}`;
+    return `value ${String(result?.value)}${data === undefined ? "" : ` with data ${[...data].join(",")}`}`;
   }
 
   #note(problem: string): void {

@@ -184,7 +184,7 @@ test("finds results that are missing or not integers, and throws", async () => {
   );
   await found(
     memory(() => new Thrower()),
-    /^results: update of entry 18 threw: no \(at .*machine-kit\.test\.[jt]s:\d+.*$/,
+    /^results: update of entry 18 threw: no \(at .*machine-kit\.test\.[jt]s:\d+.*\. Refuse a command with a result$/,
   );
 });
 

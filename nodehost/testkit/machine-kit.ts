@@ -159,7 +159,10 @@ class Check {
     }
     this.#same("determinism", await twin.apply(0, this.#commands.length, 5), results);
     const found = await twin.hash();
-    if (found !== hash) this.#report("determinism", `state hash is ${found} on one replica, ${hash} on another`);
+    if (found !== hash) {
+      const causes = "look for a clock, random numbers, or bytes of cmd that are kept without a copy";
+      this.#report("determinism", `state hash is ${found} on one replica, ${hash} on another: ${causes}`);
+    }
     await twin.close();
   }
 
@@ -267,5 +270,6 @@ async function openAt({ machine: { kind, machine } }: Driven, [from, to]: readon
   if (kind !== "onDisk") return 0;
   const index = await machine.open(NEVER);
   if (Number.isSafeInteger(index) && index >= from && index <= to) return index;
-  throw new Error(`open answered ${index}, expected ${from === to ? from : `${from} to ${to}`}`);
+  const expected = `${from === to ? from : `${from} to ${to}`}: the index of the last entry in the stored state`;
+  throw new Error(`open answered ${index}, expected ${expected}`);
 }
