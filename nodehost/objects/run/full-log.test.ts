@@ -1,4 +1,4 @@
-/** What a shard does while it fills the log of its host. */
+/** A shard that fills the log of its host refuses commands without running them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
