@@ -8,6 +8,7 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { AdoptEntry, HostRecord } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
+import { waitsText } from "../plan/index.js";
 import { adoptionOf, membersText } from "./adopt-shard.js";
 import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
@@ -59,7 +60,7 @@ export async function confirmRecovery(context: OrderContext, settings: ReplicaSe
     );
   }
   if (!view.detector.mayPlan) {
-    throw new OpError("DL_ERR_REJECTED", `still waiting for reports: ${view.detector.reasons.join("; ")}`);
+    throw new OpError("DL_ERR_REJECTED", `still waiting for reports: ${waitsText(view.detector.reasons)}`);
   }
   const reason = auditText(request);
   const atMs = env.wallClockMs();

@@ -465,7 +465,7 @@ test("an outage names the hosts that it waits for; they have members, and were n
     b.detector.onLink(false, b.nowMs);
     b.detector.onLink(true, b.nowMs);
     b.run(T.downMs);
-    assert.match(b.detector.view().reasons.join(), /^large outage.*waiting for h1, h2$/);
+    assert.deepEqual(b.detector.view().reasons, [{ kind: "outage", gone: ["h1", "h2"], running: [] }]);
     b.silent.delete("h1");
     b.silent.delete("h2");
     b.run(T.outageExitMs + 2 * STEP);

@@ -20,13 +20,20 @@ import { type Attempt, type Contacts, judgeContacts } from "./isolation.js";
 import { MachineTally } from "./machines.js";
 import { OutageGuard } from "./outage.js";
 import type { DetectTiming } from "./timing.js";
-import type { DetectorView, HostState, HostView, Inquiry, Liveness, Mode, RegisteredHost } from "./types.js";
+import type {
+  DetectorView,
+  HostState,
+  HostView,
+  Inquiry,
+  Liveness,
+  Mode,
+  ModeReason,
+  RegisteredHost,
+} from "./types.js";
 import { ZoneGuard } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
-/** Maximum number of hosts that a reason names. */
-const NAMED_MAX = 8;
 const PENDING: Inquiry = { kind: "pending" };
 const ANSWERS = "answers on its API port: check its connection to NATS";
 const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
@@ -511,37 +518,23 @@ export class FailureDetector {
     }
   }
 
-  #mode(): { readonly mode: Mode; readonly reasons: readonly string[] } {
-    if (!this.#leading) return { mode: "standby", reasons: ["this master is not the leader"] };
-    if (!this.#linked) return { mode: "observer", reasons: ["disconnected from the message bus"] };
-    if (!this.#clock.running)
-      return { mode: "observer", reasons: ["this master's test messages do not return over the bus"] };
-    if (this.#clock.nowMs < this.#quietUntilMs)
-      return { mode: "observer", reasons: ["just reconnected to the message bus"] };
-    if (!this.#warm) return { mode: "warming", reasons: ["new leader, waiting for reports"] };
-    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageText()] };
+  #mode(): { readonly mode: Mode; readonly reasons: readonly ModeReason[] } {
+    if (!this.#leading) return { mode: "standby", reasons: [{ kind: "standby" }] };
+    if (!this.#linked) return { mode: "observer", reasons: [{ kind: "deaf", cause: "link" }] };
+    if (!this.#clock.running) return { mode: "observer", reasons: [{ kind: "deaf", cause: "probes" }] };
+    if (this.#clock.nowMs < this.#quietUntilMs) return { mode: "observer", reasons: [{ kind: "reconnected" }] };
+    if (!this.#warm) return { mode: "warming", reasons: [{ kind: "warmUp" }] };
+    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageReason()] };
     const zones = this.#zones.reasons(this.#clock.nowMs);
-    if (this.#outageLevel === "brake")
-      return { mode: "braked", reasons: ["many hosts silent: repairs slowed down", ...zones] };
+    if (this.#outageLevel === "brake") return { mode: "braked", reasons: [{ kind: "braked" }, ...zones] };
     return { mode: "normal", reasons: zones };
   }
 
-  #outageText(): string {
+  #outageReason(): ModeReason {
     const awaited = this.#awaited;
-    if (awaited.length === 0) return "large outage: the hosts are back, and repairs resume if they keep reporting";
     const answers = (hostId: HostId): boolean => this.#hosts.get(hostId)?.inquiry?.kind === "answered";
-    const [running, gone] = [awaited.filter(answers), awaited.filter((hostId) => !answers(hostId))];
-    const texts = [
-      gone.length === 0 ? "" : `acknowledge or bring them back; waiting for ${namesOf(gone)}`,
-      running.length === 0 ? "" : `check NATS, because these answer on their API port: ${namesOf(running)}`,
-    ];
-    return ["large outage: too many hosts silent at once", ...texts.filter((text) => text !== "")].join("; ");
+    return { kind: "outage", gone: awaited.filter((hostId) => !answers(hostId)), running: awaited.filter(answers) };
   }
-}
-
-function namesOf(hostIds: readonly HostId[]): string {
-  const more = hostIds.length > NAMED_MAX ? ` and ${hostIds.length - NAMED_MAX} more` : "";
-  return `${hostIds.slice(0, NAMED_MAX).join(", ")}${more}`;
 }
 
 /** Hosts without a zone are not counted. */

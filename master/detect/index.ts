@@ -20,6 +20,7 @@ export {
   type Inquiry,
   type Liveness,
   type Mode,
+  type ModeReason,
   type RegisteredHost,
   registeredHosts,
 } from "./types.js";

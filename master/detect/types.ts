@@ -79,12 +79,20 @@ export interface HostView {
  */
 export type Mode = "standby" | "warming" | "normal" | "braked" | "observer";
 
+/** Why the masters stop or limit their changes. These are waits of the planner (master/plan/waits.ts). */
+export type ModeReason =
+  | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }
+  | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
+  /** The hosts that are awaited: `running` answer on their API port, `gone` do not. Both are empty when all are back. */
+  | { readonly kind: "outage"; readonly gone: readonly HostId[]; readonly running: readonly HostId[] }
+  | { readonly kind: "zoneDown"; readonly zone: string; readonly leftMs: number };
+
 export interface DetectorView {
   /** Current time on the effective clock; the planner's `nowMs`. */
   readonly effectiveMs: number;
   readonly mode: Mode;
-  /** Why the mode is not normal, one reason per line. */
-  readonly reasons: readonly string[];
+  /** Why the mode is not normal, and the zones that are waited for. */
+  readonly reasons: readonly ModeReason[];
   /** This master leads, and its connection to the bus works. */
   readonly connected: boolean;
   /** This master has led for less than `warmUpMs`. Hosts that start together with it may not be registered yet. */

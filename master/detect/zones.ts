@@ -3,6 +3,7 @@
  * failures are mostly temporary. So its hosts do not count as Down until the hold time is over.
  */
 import type { OutageCounts } from "./outage.js";
+import type { ModeReason } from "./types.js";
 
 const HOSTS_MIN = 3;
 const OUT_PART = 0.55;
@@ -39,13 +40,10 @@ export class ZoneGuard {
     return sinceMs !== undefined && nowMs - sinceMs < this.#holdMs;
   }
 
-  /** One line for operators per zone that is held. */
-  reasons(nowMs: number): string[] {
+  /** One for each zone that is held. */
+  reasons(nowMs: number): ModeReason[] {
     const held = [...this.#outSinceMs].filter(([zone]) => this.holds(zone, nowMs));
-    return held.map(([zone, sinceMs]) => {
-      const leftMs = this.#holdMs - (nowMs - sinceMs);
-      return `zone ${zone} is down: nothing there is replaced for ${Math.ceil(leftMs / 1_000)} s more`;
-    });
+    return held.map(([zone, sinceMs]) => ({ kind: "zoneDown", zone, leftMs: this.#holdMs - (nowMs - sinceMs) }));
   }
 
   /** Must be called when this master becomes the leader, so that it measures the hold time itself. */

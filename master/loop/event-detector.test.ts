@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World, WorldMaster } from "../../test/planner/planner-world.js";
 import type { Plan, PlanView } from "../plan/index.js";
+import { waitsText } from "../plan/index.js";
 import { EventDetector } from "./event-detector.js";
 
 function events(news: EventDetector, view: PlanView, plan: Plan | undefined): string[] {
@@ -59,7 +60,7 @@ for (const [name, voters] of [
     world.masters[1] = new WorldMaster(TIMING, world.nowMs);
     world.failover(1);
     world.run(2 * TIMING.downMs);
-    assert.match(world.view().detector.reasons.join(), new RegExp(`waiting for h${others.join(", h")}$`));
+    assert.match(waitsText(world.view().detector.reasons), new RegExp(`waiting for h${others.join(", h")}$`));
     for (const i of others) world.start(i);
     assert.ok(world.runUntil(() => world.view().detector.mode === "normal", 3 * TIMING.downMs));
   });

@@ -6,6 +6,7 @@ import type { ShardId } from "../../shared/types/ids.js";
 import type { Command, Severity } from "../db/index.js";
 import type { HostState, Mode } from "../detect/index.js";
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
+import { waitsText } from "../plan/index.js";
 
 const HOST_STATES: ReadonlySet<HostState> = new Set<HostState>([
   ...(["Disconnected", "Down", "Wiped", "Refused", "Cloned", "Isolated", "Failing"] as const),
@@ -54,7 +55,7 @@ export class EventDetector {
     const ended = mode === "normal" && (was === "observer" || was === "braked");
     if (was === mode || !(grave || ended)) return [];
     const severity: Severity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
-    const text = ended ? "repairs continue as usual" : reasons.join("; ");
+    const text = ended ? "repairs continue as usual" : waitsText(reasons);
     return [{ kind: "appendEvent", severity, event: `mode.${mode}`, subject: "", text, atMs }];
   }
 
@@ -107,13 +108,13 @@ export class EventDetector {
     if (!detector.mayRestart) return [];
     const news: Command[] = [];
     const now = new Map<ShardId, ShardHealth>();
-    for (const { shardId, health, waiting } of shards) {
+    for (const { shardId, health, waits } of shards) {
       const severity = HEALTHS.get(health);
       if (severity === undefined) continue;
       now.set(shardId, health);
       if (this.#shards.get(shardId) === health || news.length >= SHARDS_MAX) continue;
       const event = `shard.${health}`;
-      news.push({ kind: "appendEvent", severity, event, subject: `shard:${shardId}`, text: waiting, atMs });
+      news.push({ kind: "appendEvent", severity, event, subject: `shard:${shardId}`, text: waitsText(waits), atMs });
     }
     for (const [shardId, health] of this.#shards) {
       if (now.has(shardId) || news.length >= SHARDS_MAX) continue;

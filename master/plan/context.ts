@@ -11,6 +11,7 @@ import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
 import type { PlanMemory, PlanView } from "./types.js";
+import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
 /** Prefix of the keys that `noteCool` writes. */
 const COOL = "cool.";
@@ -52,6 +53,7 @@ export class PlanContext {
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #retired: RetiredCounts | undefined;
   #leastTolerance: number | undefined;
+  #restraints: readonly Restraint[] | undefined;
   repairsOpen = 0;
   /** Hosts that should not lead as long as faster hosts can. */
   readonly slow: SlowHosts;
@@ -200,19 +202,20 @@ export class PlanContext {
     return this.view.detector.mayPlan && !this.view.db.scheduler.paused && this.view.observeOnly === "";
   }
 
-  /** Reasons why changes are stopped or limited at the moment, one per line. */
-  get restraints(): readonly string[] {
+  /** Why changes are stopped or limited at the moment. */
+  get restraints(): readonly Restraint[] {
     const { db, detector, observeOnly } = this.view;
     const { paused, reason } = db.scheduler;
-    return [
+    this.#restraints ??= [
       ...detector.reasons,
-      ...(observeOnly === "" ? [] : [observeOnly]),
-      ...(paused ? [`paused: ${reason}`] : []),
+      ...(observeOnly === "" ? [] : [{ kind: "observeOnly", reason: observeOnly } as const]),
+      ...(paused ? [{ kind: "paused", reason } as const] : []),
     ];
+    return this.#restraints;
   }
 
   /** Why this host should not lead although it may be alive: an operator, or the host itself, takes it out of use. */
-  whySheds(hostId: HostId): string | undefined {
+  whySheds(hostId: HostId): Shedding | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
     if (record.removed) return "removed";
@@ -244,15 +247,15 @@ export class PlanContext {
     return this.fullHosts.get(hostId)?.diskFull === true;
   }
 
-  /** Reason why an operator holds the shard; empty = it is not held. */
-  holdOf(shard: ShardRecord): string {
-    return shard.holdUntilMs > this.view.wallClockMs ? `held by an operator: ${shard.holdReason}` : "";
+  /** Undefined unless an operator holds the shard. */
+  holdOf(shard: ShardRecord): Hold | undefined {
+    return shard.holdUntilMs > this.view.wallClockMs ? { kind: "held", reason: shard.holdReason } : undefined;
   }
 
-  /** Reason why balancing leaves the shard alone; empty = it does not. */
-  heldBack(shard: ShardRecord): string {
-    const isBalanced = shard.spec.placement.length === 0 || this.rules(shard.spec).balance === "on";
-    return isBalanced ? this.holdOf(shard) : `its rule is balance=${this.rules(shard.spec).balance}`;
+  /** Why balancing leaves the shard alone; undefined = it does not. */
+  heldBack(shard: ShardRecord): HeldBack | undefined {
+    const balance = shard.spec.placement.length === 0 ? "on" : this.rules(shard.spec).balance;
+    return balance === "on" ? this.holdOf(shard) : { kind: "balanceRule", balance };
   }
 
   /** True if the replica's state differs from the majority's. It must not serve, and nothing may be copied from it. */

@@ -5,6 +5,7 @@ import { PlanContext } from "./context.js";
 import { unreachedHosts } from "./repair/lagging.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
+import { waitsText } from "./wait-text.js";
 
 /** Hosts that should not lead because they are slow, with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
@@ -50,11 +51,11 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   }
   if (wantedOperation !== undefined) {
     const built = wantedOperation.build();
-    const text = "steps" in built ? built.steps.map((s) => s.kind).join(" → ") : built.reason;
+    const text = "steps" in built ? built.steps.map((s) => s.kind).join(" → ") : waitsText(built.waits);
     lines.push(`wanted: ${wantedOperation.kind}, ${wantedOperation.reason}: ${text}`);
   }
   if (status.doing !== "") lines.push(`doing: ${status.doing}`);
-  if (status.waiting !== "") lines.push(`waiting: ${status.waiting}`);
+  if (status.waits.length > 0) lines.push(`waiting: ${waitsText(status.waits)}`);
   if (shard.failure !== undefined) lines.push(`last failure (${shard.failure.count}): ${shard.failure.reason}`);
   return lines;
 }

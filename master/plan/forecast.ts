@@ -7,7 +7,7 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import { readersOf } from "./placement/non-votings.js";
-import { crowdingOf, placeReplica, whyUnfit } from "./placement/placement.js";
+import { crowdingOf, placeReplica, type Unplaced, whyUnfit } from "./placement/placement.js";
 import { DISK } from "./placement/resources.js";
 import {
   type Held,
@@ -18,6 +18,7 @@ import {
   stayingHosts,
 } from "./shard-status.js";
 import type { PlanView, Reason } from "./types.js";
+import { waitsText } from "./wait-text.js";
 
 interface Found {
   /** Members that could not leave, with the reason. */
@@ -123,7 +124,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
     if (!("place" in placement)) {
       isPlaced = false;
       const list = placement.temporary || "place" in ordered ? found.delayed : found.blocked;
-      list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${placement.reason}` });
+      list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${waitsText(placement.waits)}` });
       continue;
     }
     const to = placement.place.hostId;
@@ -190,13 +191,9 @@ interface Findings {
   readonly against: string[];
 }
 
-function tellUnplaced(
-  findings: Findings,
-  what: string,
-  { reason, temporary }: { reason: string; temporary: boolean },
-): void {
-  if (temporary) findings.lines.push(`${what} yet: ${reason}`);
-  else findings.against.push(`${what}: ${reason}`);
+function tellUnplaced(findings: Findings, what: string, { waits, temporary }: Unplaced): void {
+  if (temporary) findings.lines.push(`${what} yet: ${waitsText(waits)}`);
+  else findings.against.push(`${what}: ${waitsText(waits)}`);
 }
 
 interface Changing {

@@ -14,11 +14,12 @@ import type { LeaderClaim, ReplicaObservation } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { requestTo } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
+import type { Wait, ZombieDoubt } from "./waits.js";
 
 export interface Housekeeping {
   readonly actions: readonly PlannedAction[];
   readonly doing: readonly string[];
-  readonly waiting: readonly string[];
+  readonly waiting: readonly Wait[];
 }
 
 export const NO_HOUSEKEEPING: Housekeeping = { actions: [], doing: [], waiting: [] };
@@ -27,12 +28,12 @@ export const NO_HOUSEKEEPING: Housekeeping = { actions: [], doing: [], waiting: 
 export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
-  const waiting: string[] = [];
+  const waiting: Wait[] = [];
   if (shard.tombstone) return { actions, doing, waiting };
   for (const [replicaId, hostId] of membersOfShard(shard)) {
     if (!isRestartable(ctx, shard, replicaId, hostId)) continue;
     if (!ctx.takeRestart(hostId)) {
-      waiting.push(`replica ${replicaId} waits: host ${hostId} is at its limit of restarts`);
+      waiting.push({ kind: "restartLimit", replicaId, hostId });
       continue;
     }
     const text = `restarting replica ${replicaId} on ${hostId}, its data is there`;
@@ -88,14 +89,14 @@ export function repeated(
 export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
-  const waiting: string[] = [];
+  const waiting: Wait[] = [];
   const leader = ctx.current.leaderOf(shard.shardId);
   for (const seen of ctx.current.replicasOf(shard.shardId)) {
     if (isWanted(ctx, shard, seen)) continue;
     const name = `replica ${seen.replicaId} on ${seen.hostId}`;
     const doubt = whyNotZombie(shard, seen, leader);
     if (doubt !== undefined) {
-      waiting.push(`${name} is not a member, but is kept: ${doubt}`);
+      waiting.push({ kind: "zombieKept", replicaId: seen.replicaId, hostId: seen.hostId, doubt });
       continue;
     }
     const { hostId, replicaId } = seen;
@@ -131,21 +132,21 @@ function whyNotZombie(
   shard: ShardRecord,
   seen: ReplicaObservation,
   leader: LeaderClaim | undefined,
-): string | undefined {
+): ZombieDoubt | undefined {
   // Shard 0 alone decides that a shard is deleted.
   if (shard.tombstone) return undefined;
   const m = shard.confirmed;
-  if (m === undefined) return "the membership is not confirmed yet";
-  if (leader === undefined) return "no leader confirms it";
+  if (m === undefined) return "unconfirmed";
+  if (leader === undefined) return "noLeader";
   const { lineage, configChangeIndex } = leader.info;
-  if (compareMembership({ lineage, configChangeIndex }, m) !== 0) return "its leader's membership is not confirmed yet";
-  if (roleOf(m, seen.replicaId) !== undefined) return "the id is a member on another host";
+  if (compareMembership({ lineage, configChangeIndex }, m) !== 0) return "leaderUnconfirmed";
+  if (roleOf(m, seen.replicaId) !== undefined) return "memberElsewhere";
   const own = seen.info;
   if (
     own !== undefined &&
     compareMembership({ lineage: own.lineage, configChangeIndex: own.configChangeIndex }, m) > 0
   ) {
-    return "it knows a newer membership";
+    return "newerMembership";
   }
   return undefined;
 }

@@ -38,6 +38,7 @@ export { unknownParentOf } from "./split/unknown-split.js";
 export { successorsOf } from "./successors.js";
 export {
   derivePlanConfig,
+  type NotDone,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -49,6 +50,11 @@ export {
   type ShardStatus,
 } from "./types.js";
 
+import { shortageText } from "./wait-text.js";
+
+export { waitsText } from "./wait-text.js";
+export type { Wait } from "./waits.js";
+
 /** Places for the initial voters of a new shard, or the reason why there are not enough hosts. */
 export function placeNewShard(
   view: PlanView,
@@ -56,7 +62,8 @@ export function placeNewShard(
   seed: number,
   acceptsAbsent = true,
 ): { readonly places: readonly ReplicaPlace[] } | { readonly reason: string } {
-  return placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec, acceptsAbsent);
+  const placement = placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec, acceptsAbsent);
+  return "places" in placement ? placement : { reason: shortageText(placement) };
 }
 export { levelLines, levelNote, levelOfHosts } from "./host-levels.js";
 export { checkNotHalfReplaced } from "./repair/replacement.js";

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/planner/planner-world.js";
+import { waitsText } from "./wait-text.js";
 
 const SHARDS = 20;
 
@@ -51,7 +52,7 @@ test("while no host has the app, the plan says what the keyspace lacks", () => {
   const { notDone, actions } = world.step();
   assert.deepEqual(actions, []);
   assert.match(
-    notDone[0]?.text ?? "",
+    waitsText(notDone[0]?.waits ?? []),
     /^keyspace accounts lacks shards: 0 of 3 voters placed; .* without app accounts/,
   );
 });

@@ -5,7 +5,8 @@
 import type { PlanContext } from "./context.js";
 import { placeShard } from "./placement/placement.js";
 import { commit } from "./repair/host-requests.js";
-import type { PlannedAction, Reason } from "./types.js";
+import type { PlannedAction } from "./types.js";
+import type { Wait } from "./waits.js";
 
 /** Number of shards that one pass creates. The next pass follows at once. */
 const AT_ONCE = 64;
@@ -14,20 +15,20 @@ const PLACEMENTS_PER_SLICE = 4;
 
 interface Missing {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly Reason[];
+  readonly waits: readonly Wait[];
 }
 
 export function* missingShards(ctx: PlanContext): Generator<void, Missing, undefined> {
   const actions: PlannedAction[] = [];
-  const notDone: Reason[] = [];
-  if (!ctx.mayPlan) return { actions, notDone };
+  const waits: Wait[] = [];
+  if (!ctx.mayPlan) return { actions, waits };
   for (const { name, spec, ranges } of ctx.view.db.keyspaces.values()) {
     for (const { firstSlot, shardId } of ranges) {
       if (shardId !== 0) continue;
-      if (actions.length === AT_ONCE) return { actions, notDone };
+      if (actions.length === AT_ONCE) return { actions, waits };
       const placement = placeShard(ctx, spec);
-      if ("reason" in placement) {
-        notDone.push({ shardId: 0, text: `keyspace ${name} lacks shards: ${placement.reason}` });
+      if ("waits" in placement) {
+        waits.push({ kind: "missingShards", keyspace: name, shortage: placement });
         break;
       }
       const { places } = placement;
@@ -37,5 +38,5 @@ export function* missingShards(ctx: PlanContext): Generator<void, Missing, undef
       if (actions.length % PLACEMENTS_PER_SLICE === 0) yield;
     }
   }
-  return { actions, notDone };
+  return { actions, waits };
 }

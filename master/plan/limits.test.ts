@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/planner/balance-kit.js";
 import { World } from "../../test/planner/planner-world.js";
+import { waitsText } from "./wait-text.js";
 
 test("with a limit of one copy, balancing moves one replica at a time; without it, several", () => {
   for (const repairsMax of [1, 64]) {
@@ -30,7 +31,8 @@ test("the plan says how many repairs wait for which limit, and about how long al
     settled(world);
     world.commit({ kind: "setLimits", limits: { ...world.state.limits, ...limits } });
     world.kill(1);
-    const note = (): string => world.lastPlan?.notDone.find(({ text }) => /^\d+ repairs? wait/.test(text))?.text ?? "";
+    const note = (): string =>
+      waitsText(world.lastPlan?.notDone.find(({ waits }) => /^\d+ repairs? wait/.test(waitsText(waits)))?.waits ?? []);
     assert.ok(world.runUntil(() => note() !== "", LONG_MS));
     assert.ok(note().includes(`${named}; the time is estimated once one has ended`), note());
     assert.ok(world.runUntil(() => note().includes("in about"), LONG_MS));

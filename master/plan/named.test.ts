@@ -7,6 +7,7 @@ import { specOf, TIMING, World } from "../../test/planner/planner-world.js";
 import { deriveTiming } from "../detect/index.js";
 import { EventDetector } from "../loop/event-detector.js";
 import { derivePlanConfig, explainShard, plan } from "./index.js";
+import { waitsText } from "./wait-text.js";
 
 const LONG_MS = 240_000;
 const MINUTE_MS = 60_000;
@@ -111,9 +112,9 @@ test("1 of 3 hosts lost: there is no replacement, which is reported, and nothing
   world.kill(2);
   world.run(5 * MINUTE_MS);
   assert.deepEqual(opened(world, from), []);
-  for (const { health, waiting } of world.lastPlan?.shards ?? []) {
+  for (const { health, waits } of world.lastPlan?.shards ?? []) {
     assert.equal(health, "unplaceable");
-    assert.match(waiting, /no host may take a replica: 3 already hold a replica or its data/);
+    assert.match(waitsText(waits), /no host may take a replica: 3 already hold a replica or its data/);
   }
   const { length } = world.commands;
   world.run(5 * MINUTE_MS);
@@ -130,7 +131,7 @@ test("a whole zone is lost and returns: nothing moves during the hold, whose len
   const from = world.commands.length;
   for (const i of [3, 6, 9]) world.kill(i);
   world.run(TIMING.zoneHoldMs - 5_000);
-  assert.match(world.view().detector.reasons.join(), /zone z0 is down: nothing there is replaced for \d+ s more/);
+  assert.match(waitsText(world.view().detector.reasons), /zone z0 is down: nothing there is replaced for \d+ s more/);
   for (const i of [3, 6, 9]) world.start(i);
   assert.ok(world.runUntil(() => world.whole, LONG_MS));
   assert.deepEqual(opened(world, from), []);

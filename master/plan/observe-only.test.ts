@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/planner/planner-world.js";
 import { type PlannedAction, plan } from "./index.js";
+import { waitsText } from "./wait-text.js";
 
 function isRestart(action: PlannedAction): boolean {
   return action.kind === "request" && action.request.action.kind === "restart";
@@ -29,5 +30,5 @@ test("hosts get no requests, no operation opens; reports of hosts and leaders ar
   );
   for (const kind of ["registerHost", "confirmMembership", "observeReplicaIds"] as const) kinds.delete(kind);
   assert.deepEqual([...kinds], []);
-  assert.ok(notDone.some((reason) => reason.text === "shard 0 was rebuilt"));
+  assert.ok(notDone.some((reason) => waitsText(reason.waits) === "shard 0 was rebuilt"));
 });

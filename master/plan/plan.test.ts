@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { STEP_MS, specOf, TIMING, World, WorldMaster } from "../../test/planner/planner-world.js";
 import { explainShard, plan } from "./index.js";
+import { waitsText } from "./wait-text.js";
 
 const REPAIR_MS = 90_000;
 
@@ -202,7 +203,7 @@ test("an unplaceable shard states its reason and blocks no other", () => {
   assert.ok(world.isWhole(2));
   const status = world.lastPlan?.shards.find((s) => s.shardId === created.id);
   assert.equal(status?.health, "unplaceable");
-  assert.match(status?.waiting ?? "", /without app rare/);
+  assert.match(waitsText(status?.waits ?? []), /without app rare/);
 });
 
 test("V8: a shard without a quorum of data is listed and never touched", () => {
@@ -214,7 +215,7 @@ test("V8: a shard without a quorum of data is listed and never touched", () => {
   world.run(REPAIR_MS);
   assert.equal(world.commands.length, before);
   assert.equal(world.lastPlan?.shards[0]?.health, "quorumLost");
-  assert.match(world.lastPlan?.shards[0]?.waiting ?? "", /operator/);
+  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /operator/);
 });
 
 test("V7: after a failover in the middle of each step, the same operation continues", () => {
@@ -377,7 +378,9 @@ test("a new leader that never heard some hosts restarts replicas on the others, 
   world.failover(1);
   for (let i = 1; i <= 3; i++) world.start(i);
   world.step();
-  assert.ok(world.lastPlan?.shards.every(({ health, waiting }) => health === "noLeader" && /waiting/.test(waiting)));
+  assert.ok(
+    world.lastPlan?.shards.every(({ health, waits }) => health === "noLeader" && /waiting/.test(waitsText(waits))),
+  );
   assert.equal(world.lastPlan?.healthyShards, 0);
   const led = (): boolean => [...world.shards.values()].every((shard) => shard.leader !== 0);
   assert.ok(world.runUntil(led, TIMING.warmUpCapMs), "every shard has a quorum on the three");

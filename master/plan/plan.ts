@@ -28,12 +28,13 @@ import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { orderedLeaders } from "./orders/leader-move.js";
 import { followPlanner } from "./orders/planner-moves.js";
-import { type Backlog, backlogNotes } from "./repair/backlog.js";
+import { type Backlog, backlogWaits } from "./repair/backlog.js";
 import { commit } from "./repair/host-requests.js";
 import { isQuiet } from "./settled.js";
 import { passShard, type ShardPass } from "./shard-rules.js";
 import { growKeyspaces } from "./split/growth.js";
-import type { Plan, PlannedAction, PlanView, Reason, ShardStatus } from "./types.js";
+import type { NotDone, Plan, PlannedAction, PlanView, ShardStatus } from "./types.js";
+import { finding, NO_WAITS, type ReliefObstacle, type Wait } from "./waits.js";
 
 const SHARDS_PER_SLICE = 64;
 const WISHES_PER_SLICE = 4;
@@ -58,13 +59,13 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;
   if (!detector.connected) {
-    const notDone = detector.reasons.map((text) => ({ shardId: 0, text }));
+    const notDone = detector.reasons.map(ofPlanner);
     const counts = { healthyShards: 0, ailingShards: 0, unavailableShards: 0 };
     const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: new Map() };
     return { ...nothing, notDone, coverage: { led: 0, shards: living } };
   }
   const ctx = new PlanContext(view, nowMs, seed);
-  const notDone: Reason[] = ctx.restraints.map((text) => ({ shardId: 0, text }));
+  const notDone: NotDone[] = ctx.restraints.map(ofPlanner);
   const tombstones = new TombstoneCollector(ctx);
   const { passes, statuses, open, ailing, leaderless } = yield* passAll(ctx, tombstones);
   // The following functions look at all hosts, so they get a slice of their own.
@@ -81,10 +82,10 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
       // Each placement looks at all hosts.
       if (i % WISHES_PER_SLICE === 0) yield;
     }
-    notDone.push(...backlogNotes(view, backlog, ctx.repairsOpen, repairsMaxOf(view)));
+    notDone.push(...backlogWaits(view, backlog, ctx.repairsOpen, repairsMaxOf(view)).map(ofPlanner));
     for (const more of [yield* missingShards(ctx), growKeyspaces(ctx)]) {
       opened.push(...more.actions);
-      notDone.push(...more.notDone);
+      notDone.push(...more.waits.map(ofPlanner));
     }
   }
   const ordered = orderedLeaders(ctx);
@@ -92,11 +93,11 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const leaving = ctx.mayPlan ? yield* leaveSlowHosts(ctx) : [];
   yield;
   const { actions: relieving, unrelieved } = yield* relieve(ctx, backlog.inAll + backlog.perHost > 0);
-  notDone.push(...hostNotes(ctx, unrelieved).map((text) => ({ shardId: 0, text })));
-  if (view.planner?.problem) notDone.push({ shardId: 0, text: view.planner.problem });
+  notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
+  if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
   const balanced = yield* balance(ctx, wanting.length > 0 || ctx.repairsOpen > 0 || isSplitting(view, opened));
-  notDone.push(...balanced.notDone);
+  notDone.push(...balanced.waits.map(ofPlanner));
   const actions: PlannedAction[] = [
     ...news,
     ...confirms(ctx, passes),
@@ -117,23 +118,27 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const shards = yield* inOrder(statuses, db.nextShardId);
   let unavailable = 0;
   for (const [i, status] of shards.entries()) {
-    const { shardId, unavailable: isDown, waiting } = status;
+    const { shardId, unavailable: isDown, waits } = status;
     if (i % STATUSES_PER_SLICE === STATUSES_PER_SLICE - 1) yield;
     if (isDown) unavailable += 1;
-    if (waiting !== "") notDone.push({ shardId, text: waiting });
+    if (waits.length > 0) notDone.push({ shardId, waits });
   }
   const counts = { healthyShards: living - ailing, ailingShards: ailing, unavailableShards: unavailable };
   const coverage = { led: living - leaderless, shards: living };
   return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory, unrelieved };
 }
 
-function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, string>): string[] {
+function ofPlanner(wait: Wait): NotDone {
+  return { shardId: 0, waits: [wait] };
+}
+
+function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, readonly ReliefObstacle[]>): Wait[] {
   const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
   return [
-    ...[...slow.hosts].map(([hostId, why]) => `moving leaders off slow host ${hostId}: ${why}`),
-    ...isolated.map(({ hostId, reason }) => `host ${hostId} gets no replicas: ${reason}`),
-    ...(slow.tooMany === "" ? [] : [slow.tooMany]),
-    ...[...unrelieved].map(([hostId, why]) => `host ${hostId} is short of room, and keeps its replicas: ${why}`),
+    ...[...slow.hosts].map(([hostId, why]) => finding("slowHost", `moving leaders off slow host ${hostId}: ${why}`)),
+    ...isolated.map(({ hostId, reason }) => finding("isolatedHost", `host ${hostId} gets no replicas: ${reason}`)),
+    ...(slow.tooMany === "" ? [] : [finding("slowHost", slow.tooMany)]),
+    ...[...unrelieved].map(([hostId, obstacles]): Wait => ({ kind: "relief", hostId, obstacles })),
   ];
 }
 
@@ -224,8 +229,8 @@ function* lookedAt({ look, db }: PlanView): Generator<ShardRecord> {
 }
 
 function isIdle({ status }: ShardPass): boolean {
-  const { health, doing, waiting } = status;
-  return (health === "healthy" || health === "deleted") && doing === "" && waiting === "";
+  const { health, doing, waits } = status;
+  return (health === "healthy" || health === "deleted") && doing === "" && waits.length === 0;
 }
 
 /**
@@ -306,12 +311,11 @@ function openWanted(
   if (wantedOperation === undefined || facts === undefined) return [];
   const max = repairsMaxOf(ctx.view);
   const settle = (change: Partial<ShardStatus>): void => {
-    const waiting = [change.waiting ?? "", status.waiting].filter((t) => t !== "").join("; ");
-    statuses.set(shard.shardId, { ...status, ...change, waiting });
+    statuses.set(shard.shardId, { ...status, ...change, waits: [...(change.waits ?? NO_WAITS), ...status.waits] });
   };
   if (ctx.repairsOpen >= max) {
     backlog.inAll += 1;
-    settle({ waiting: `${wantedOperation.reason}; waits: ${max} repairs are in progress` });
+    settle({ waits: [finding("wanted", wantedOperation.reason), { kind: "repairLimit", max }] });
     return [];
   }
   const built = wantedOperation.build();
@@ -319,7 +323,7 @@ function openWanted(
     if (built.busy === true) backlog.perHost += 1;
     settle({
       health: built.temporary ? status.health : "unplaceable",
-      waiting: `${wantedOperation.reason}; ${built.reason}`,
+      waits: [finding("wanted", wantedOperation.reason), ...built.waits],
       ...(!built.temporary && { lacks: built.lacks ?? [] }),
     });
     return built.instead === undefined ? [] : [built.instead];

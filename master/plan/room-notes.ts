@@ -3,9 +3,10 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
 import { PlanContext } from "./context.js";
-import { NO_ROOM, whyNot } from "./placement/placement.js";
+import { isNoRoom, whyNot } from "./placement/placement.js";
 import { DISK, HEAP, type Resource, type ResourceName, roomWarning } from "./placement/resources.js";
 import type { Plan, PlanView } from "./types.js";
+import { reliefText } from "./wait-text.js";
 
 const NAMED_MAX = 5;
 /** The loss of this many machines is tried: of those with the most data. */
@@ -50,7 +51,9 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Generator<v
   hosts.sort((a, b) => (free.get(b.hostId) ?? 0) - (free.get(a.hostId) ?? 0) || 0);
   const warned = hosts.toReversed().flatMap(({ hostId }) => {
     const why = plan.unrelieved?.get(hostId);
-    return warningLine(ctx.view.image, hostId, name).map((line) => (why ? `${line}; its replicas stay: ${why}` : line));
+    return warningLine(ctx.view.image, hostId, name).map((line) =>
+      why ? `${line}; its replicas stay: ${reliefText(why)}` : line,
+    );
   });
   const lines = warned.slice(0, NAMED_MAX);
   if (warned.length > NAMED_MAX) lines.push(`and ${warned.length - NAMED_MAX} more; see drumline host list`);
@@ -103,7 +106,7 @@ function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId
     const request = { role, shardId, spec: shard.spec, taken, staying, avoid: "", limited: false };
     const to = others.find((host) => whyNot(ctx, host, request) === undefined);
     if (to !== undefined) ctx.room.assume(to.hostId, shardId);
-    else if (others.some((host) => whyNot(ctx, host, request) === NO_ROOM[name])) return false;
+    else if (others.some((host) => isNoRoom(whyNot(ctx, host, request), name))) return false;
   }
   return true;
 }

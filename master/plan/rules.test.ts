@@ -6,6 +6,7 @@ import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
 import { guardStep, type MembershipStep } from "./repair/quorum-guard.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "./shard-status.js";
+import { waitsText } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
   return actions.filter((a) => a.kind === "commit" && a.command.kind === "openOperation");
@@ -82,20 +83,16 @@ test("M1: the guard allows a step exactly if live voters are a quorum before and
   }
 });
 
+function guardText(...args: Parameters<typeof guardStep>): string {
+  const wait = guardStep(...args);
+  return wait === undefined ? "" : waitsText([wait]);
+}
+
 test("M4: the guard never promotes a member that is not live and caught up, nor a voter", () => {
-  assert.match(
-    guardStep(guardFacts(3, 3, false), { kind: "promote", replicaId: 100 }) ?? "",
-    /is down or has not caught up/,
-  );
-  assert.match(guardStep(guardFacts(3, 3, true), { kind: "promote", replicaId: 1 }) ?? "", /already votes/);
-  assert.match(
-    guardStep(guardFacts(3, 3, true), { kind: "promote", replicaId: 55 }) ?? "",
-    /is down or has not caught up/,
-  );
-  assert.match(
-    guardStep({ ...guardFacts(3, 3, true), leader: undefined }, { kind: "addNonVoting" }) ?? "",
-    /no leader/,
-  );
+  assert.match(guardText(guardFacts(3, 3, false), { kind: "promote", replicaId: 100 }), /is down or has not caught up/);
+  assert.match(guardText(guardFacts(3, 3, true), { kind: "promote", replicaId: 1 }), /already votes/);
+  assert.match(guardText(guardFacts(3, 3, true), { kind: "promote", replicaId: 55 }), /is down or has not caught up/);
+  assert.match(guardText({ ...guardFacts(3, 3, true), leader: undefined }, { kind: "addNonVoting" }), /no leader/);
 });
 
 test("Down counts for a shard only if its own leader misses the member (second witness)", () => {
@@ -283,7 +280,9 @@ test("repair limits: the number of operations is bounded, the others wait with a
   for (let i = 0; i < 160; i++) {
     world.step();
     most = Math.max(most, world.state.operations.size);
-    waited ||= world.lastPlan?.notDone.find((r) => /repairs are in progress/.test(r.text))?.text ?? "";
+    waited ||= waitsText(
+      world.lastPlan?.notDone.find((r) => /repairs are in progress/.test(waitsText(r.waits)))?.waits ?? [],
+    );
   }
   assert.equal(most, 2);
   assert.match(waited, /waits: 2 repairs/);
@@ -329,7 +328,7 @@ test("explain: for a shard without a quorum, shows what its last replica waits f
   world.run(20_000);
   const why = /on h1: is running, but no leader can reach it \(waits for votes of replica 2\)/;
   assert.match(explainShard(world.view(), world.view().detector.effectiveMs, 1).join("\n"), why);
-  assert.match(world.lastPlan?.shards[0]?.waiting ?? "", why);
+  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), why);
 });
 
 test("explain: every line of a shard in trouble names the problem and its reason", () => {

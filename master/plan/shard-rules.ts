@@ -18,11 +18,12 @@ import { decide, leftOver } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
-import { graceText, isLeaderStill, troubleLines } from "./repair/stalled.js";
+import { graceWaits, isLeaderStill, troubleLines } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-status.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { hasLeader, type ShardVerdict } from "./verdict.js";
+import { finding, NO_WAITS, type Wait } from "./waits.js";
 
 export interface ShardPass {
   readonly shard: ShardRecord;
@@ -45,8 +46,11 @@ interface Step extends Outcome {
 }
 
 const IDLE: Step = { ...nothing, wantedOperation: undefined };
-const CONFIRM_FIRST: Step = { ...IDLE, waiting: "the masters are recording a change of the members" };
-const AWAITS_RESTORE: Step = { ...IDLE, waiting: "its data comes from drumline restore: if that has ended, repeat it" };
+const CONFIRM_FIRST = idle({ kind: "recordingMembers" });
+
+function idle(wait: Wait): Step {
+  return { ...IDLE, waiting: [wait] };
+}
 
 const NOTHING: Omit<ShardPass, "shard" | "status"> = {
   facts: undefined,
@@ -63,9 +67,8 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const pass = passMembers(ctx, shard);
   const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
   if (split === undefined) return pass;
-  const both = (a: string, b: string): string => [a, b].filter((t) => t !== "").join("; ");
-  const doing = both(split.doing, pass.status.doing);
-  const status = { ...pass.status, doing, waiting: both(split.waiting, pass.status.waiting) };
+  const doing = [split.doing, pass.status.doing].filter((t) => t !== "").join("; ");
+  const status = { ...pass.status, doing, waits: [...split.waiting, ...pass.status.waits] };
   return { ...pass, status, continues: [...split.actions, ...pass.continues] };
 }
 
@@ -84,9 +87,13 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = troubleLines(facts);
-  const waits = [...stalls, graceText(ctx, facts), step.waiting, ...rest.flatMap((r) => r.waiting)];
+  const waits = stalls.map((line) => finding("trouble", line));
+  waits.push(...graceWaits(ctx, facts), ...step.waiting);
+  for (const { waiting } of rest) waits.push(...waiting);
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
-  waits.push(refusal && `it refuses writes: ${refusal}`, lag, troubles(facts), unkept(ctx, facts));
+  if (refusal !== "") waits.push(finding("refusal", `it refuses writes: ${refusal}`));
+  if (lag !== "") waits.push(finding("lag", lag));
+  waits.push(...notLive(facts), ...unkept(ctx, facts));
   if (facts !== undefined) noteUnreached(ctx, facts);
   const health = healthOf(isRecordingMove(facts) ? shardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
@@ -95,7 +102,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
     unavailable: facts !== undefined && isUnavailable(health, facts),
     margin: facts?.margin ?? 0,
     doing: doing.join("; "),
-    waiting: waits.filter((t) => t !== "").join("; "),
+    waits,
     troubles: stalls,
     refusal,
     lag,
@@ -135,7 +142,7 @@ function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, 
     unavailable: !isLed,
     margin: 0,
     doing: doing.join("; "),
-    waiting: [...ctx.restraints, ...waiting].join("; "),
+    waits: [...ctx.restraints, ...waiting],
   };
   return { shard, status, ...NOTHING, restarts: actions };
 }
@@ -150,7 +157,7 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
     unavailable: false,
     margin: 0,
     doing,
-    waiting: clearing.waiting.join("; "),
+    waits: clearing.waiting,
   };
   return { shard, status, ...NOTHING, zombies: clearing.actions };
 }
@@ -171,24 +178,25 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (operation !== undefined && facts !== undefined && isRestore(operation)) {
     return { wantedOperation: undefined, ...continueRestore(ctx, facts, operation) };
   }
-  const still = ctx.mayPlan ? ctx.holdOf(shard) : ctx.restraints.join("; ");
-  if (!ctx.mayPlan || (still !== "" && operation !== undefined && !goesOnWhileHeld(operation, facts))) {
+  const hold = ctx.holdOf(shard);
+  if (!ctx.mayPlan || (hold !== undefined && operation !== undefined && !goesOnWhileHeld(operation, facts))) {
     const doing = operation === undefined ? "" : `operation ${operation.operationId} ${operation.kind} is paused`;
-    return { actions: [], doing, waiting: still, wantedOperation: undefined };
+    return { actions: [], doing, waiting: ctx.mayPlan && hold ? [hold] : ctx.restraints, wantedOperation: undefined };
   }
   if (operation?.kind === "create") return { wantedOperation: undefined, ...continueCreate(ctx, shard, operation) };
-  if (facts === undefined && isRestoring(shard)) return AWAITS_RESTORE;
-  if (facts === undefined) return { ...IDLE, waiting: "no leader has reported its membership yet" };
-  if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
-  if (isLeaderStill(facts)) return { ...IDLE, waiting: "nothing is changed while the leader applies no entries" };
+  if (facts === undefined && isRestoring(shard)) return idle({ kind: "awaitsRestore" });
+  if (facts === undefined) return idle({ kind: "noLeader", at: "creation" });
+  if (facts.inconsistent !== "") return idle({ kind: "inconsistent", evidence: facts.inconsistent });
+  if (isLeaderStill(facts)) return idle({ kind: "leaderStill" });
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
-  if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(facts.verdict) };
+  if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
   const decision = decide(ctx, facts);
-  if (still !== "") {
+  if (hold !== undefined) {
     const clearing = leftOver(facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
-    const wanted = "wantedOperation" in decision ? decision.wantedOperation.reason : decision.waiting;
-    return { ...IDLE, waiting: [wanted, still].filter((t) => t !== "").join("; ") };
+    const wanted =
+      "wantedOperation" in decision ? [finding("wanted", decision.wantedOperation.reason)] : decision.waiting;
+    return { ...IDLE, waiting: [...wanted, hold] };
   }
   if ("wantedOperation" in decision) return { ...IDLE, wantedOperation: decision.wantedOperation };
   return { ...IDLE, waiting: decision.waiting };
@@ -209,10 +217,10 @@ function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
 }
 
-function noLeaderText({ quorum, awaitedHostId }: ShardVerdict): string {
-  if (quorum === "lost") return "fewer live or restartable voters than a quorum; only an operator may recover it";
-  if (awaitedHostId === undefined) return "no leader at the confirmed membership";
-  return `waiting for a report from its leader on ${awaitedHostId}`;
+function leaderWait({ quorum, awaitedHostId }: ShardVerdict): Wait {
+  if (quorum === "lost") return { kind: "quorumLost" };
+  if (awaitedHostId === undefined) return { kind: "noLeader", at: "membership" };
+  return { kind: "leaderReport", hostId: awaitedHostId };
 }
 
 /** An inconsistent shard is available if it has a leader. */
@@ -234,16 +242,16 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   // A move changes where replicas are, not how many are live.
   const live = facts.voters.filter((m) => m.live).length;
   if (facts.operation?.kind === "move" && live >= spec.voters && missing.length === 0 && witnessed) return "healthy";
-  const idle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
-  return exact && idle && facts.members.every((m) => m.live && !m.leaving) ? "healthy" : "degraded";
+  const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
+  return exact && isIdle && facts.members.every((m) => m.live && !m.leaving) ? "healthy" : "degraded";
 }
 
 /**
  * Placement rules that are not kept at the moment. If the planner can do nothing about them, the status is the only
  * place that shows it.
  */
-function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
-  if (facts === undefined || facts.shard.spec.placement.length === 0) return "";
+function unkept(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
+  if (facts === undefined || facts.shard.spec.placement.length === 0) return NO_WAITS;
   const { voters, vary, leader } = ctx.rules(facts.shard.spec);
   const texts: string[] = [];
   const seen = new Map<string, ReplicaId>();
@@ -263,25 +271,21 @@ function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
   if (leader !== undefined && leads !== undefined && !fits(leads, leader)) {
     texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${filterText(leader)}`);
   }
-  return texts.map((text) => `rule violated: ${text}`).join("; ");
+  return texts.map((text) => finding("rule", `rule violated: ${text}`));
 }
 
-const UNHEARD = "is running, but no leader can reach it";
-
 /** Members that have a problem and are not being replaced. Only the status shows them. */
-function troubles(facts: ShardFacts | undefined): string {
-  if (facts === undefined) return "";
-  const texts: string[] = [];
+function notLive(facts: ShardFacts | undefined): readonly Wait[] {
+  if (facts === undefined) return NO_WAITS;
+  const waits: Wait[] = [];
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // Until a change of the members is recorded, no leader confirms any of them.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Neither does a leader whose reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;
-    const text =
-      m.condition === "running" ? `lags at index ${m.match}` : m.condition === "unconfirmed" ? UNHEARD : m.condition;
-    const why = m.waiting === "" ? "" : ` (${m.waiting})`;
-    texts.push(`replica ${m.replicaId} on ${m.hostId}: ${m.role === "witness" ? "witness " : ""}${text}${why}`);
+    const { replicaId, hostId, role, condition, match, waiting: evidence } = m;
+    waits.push({ kind: "memberNotLive", replicaId, hostId, role, condition, match, evidence });
   }
-  return texts.join("; ");
+  return waits;
 }

@@ -13,8 +13,9 @@ import { type Membership, quorumSize, type Role } from "../../shared/types/membe
 import { compareMembership, type Operation, type ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
+import type { MemberCondition } from "./member-condition.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
-import { type MemberCondition, type ShardVerdict, verdictOf } from "./verdict.js";
+import { type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
   readonly replicaId: ReplicaId;

@@ -6,6 +6,7 @@ import type { ShardPlacement } from "../../shared/types/placement.js";
 import type { Command, MasterView } from "../db/index.js";
 import type { DetectorView, DetectTiming, ObservationView } from "../detect/index.js";
 import type { ResourceName } from "./placement/resources.js";
+import type { ReliefObstacle, Wait } from "./waits.js";
 
 /** Durations and limits of repair and balancing. */
 export interface PlanConfig {
@@ -134,7 +135,7 @@ export type ShardHealth =
   /** The wanted number of members is live and caught up, and there is nothing to do. */
   | "healthy"
   | "creating"
-  /** The shard has a quorum but is not at full strength. `doing` and `waiting` say what happens. */
+  /** The shard has a quorum but is not at full strength. `doing` and `waits` say what happens. */
   | "degraded"
   /** No leader is known at the moment. The shard may recover by itself. */
   | "noLeader"
@@ -157,19 +158,25 @@ export interface ShardStatus {
   readonly margin: number;
   /** The current activity; empty = none. */
   readonly doing: string;
-  /** Steps that are not taken although they may be wanted, with the reason; empty = none. */
-  readonly waiting: string;
-  /** One line for each replica that is stalled, slow or stuck. They are part of `waiting`, too. */
+  /** Why steps are not taken although they may be wanted, and the findings that explain it. */
+  readonly waits: readonly Wait[];
+  /** One line for each replica that is stalled, slow or stuck. They are part of `waits`, too. */
   readonly troubles?: readonly string[];
-  /** See `ShardVerdict.refusal`. It is part of `waiting`, too. */
+  /** See `ShardVerdict.refusal`. It is part of `waits`, too. */
   readonly refusal?: string;
-  /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waiting`, too. */
+  /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waits`, too. */
   readonly lag?: string;
   /** It needs another replica, and the hosts that may take one lack these. */
   readonly lacks?: readonly ResourceName[];
 }
 
-/** An action that is not taken, with the reason. `shardId` 0: concerns the whole deployment. */
+/** Why an action is not taken. `shardId` 0: concerns the whole deployment. */
+export interface NotDone {
+  readonly shardId: ShardId;
+  readonly waits: readonly Wait[];
+}
+
+/** A line about a shard in the answer to an admin request. */
 export interface Reason {
   readonly shardId: ShardId;
   readonly text: string;
@@ -177,7 +184,7 @@ export interface Reason {
 
 export interface Plan {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly Reason[];
+  readonly notDone: readonly NotDone[];
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
@@ -195,5 +202,5 @@ export interface Plan {
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
   /** Why no replica is moved away from a host that is short of room. */
-  readonly unrelieved?: ReadonlyMap<HostId, string>;
+  readonly unrelieved?: ReadonlyMap<HostId, readonly ReliefObstacle[]>;
 }

@@ -117,7 +117,8 @@ function checkFastPath(world: World): void {
     const ctx = new PlanContext(view, view.detector.effectiveMs, 1);
     const quiet = isQuiet(ctx, shard);
     const { status, confirm, creates, restarts, continues, zombies, wantedOperation } = passShard(ctx, shard);
-    const idle = status.doing === "" && status.waiting === "" && confirm === undefined && wantedOperation === undefined;
+    const idle =
+      status.doing === "" && status.waits.length === 0 && confirm === undefined && wantedOperation === undefined;
     const acts = creates.length + restarts.length + continues.length + zombies.length > 0;
     if (quiet) assert.ok(status.health === "healthy" && idle && !acts, JSON.stringify(status));
   }

@@ -1,5 +1,5 @@
 /** GetPlan: the planned actions, and those that are not planned, with their reasons. */
-import { type PlannedAction, type PlanView, plan } from "../plan/index.js";
+import { type PlannedAction, type PlanView, plan, waitsText } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 
 const ITEMS_MAX = 10_000;
@@ -14,8 +14,14 @@ export function planShown({ view, plan: newest }: Leading, { dryRun, shardId }: 
   const wanted = (item: { readonly shardId: number }): boolean => shardId === 0 || item.shardId === shardId;
   return {
     actions: shown.actions.filter(wanted).slice(0, ITEMS_MAX).map(actionShown),
-    notDone: shown.notDone.filter((r) => wanted(r) || r.shardId === 0).slice(0, ITEMS_MAX),
-    shards: shown.shards.filter(wanted).slice(0, ITEMS_MAX),
+    notDone: shown.notDone
+      .filter((r) => wanted(r) || r.shardId === 0)
+      .slice(0, ITEMS_MAX)
+      .map(({ shardId, waits }) => ({ shardId, text: waitsText(waits) })),
+    shards: shown.shards
+      .filter(wanted)
+      .slice(0, ITEMS_MAX)
+      .map(({ waits, ...status }) => ({ waiting: waitsText(waits), ...status })),
     healthyShards: shown.healthyShards,
   };
 }

@@ -8,7 +8,14 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
-import { explainShard, type Plan, type PlanView, type ShardHealth, type ShardStatus } from "../plan/index.js";
+import {
+  explainShard,
+  type Plan,
+  type PlanView,
+  type ShardHealth,
+  type ShardStatus,
+  waitsText,
+} from "../plan/index.js";
 import type { Leading } from "./leading.js";
 
 /** The states in proto/shards.proto. */
@@ -204,9 +211,9 @@ export function stateOfShard({ view, plan }: Leading, shardId: ShardId): StateTe
 
 function reasonOf(status: ShardStatus | undefined): string {
   if (status === undefined) return "";
-  const { health, doing, waiting } = status;
+  const { health, doing, waits } = status;
   const named = STATES[health] === health ? "" : HEALTH_TEXT[health];
-  return [named, doing, waiting].filter((t) => t !== undefined && t !== "").join("; ");
+  return [named, doing, waitsText(waits)].filter((t) => t !== undefined && t !== "").join("; ");
 }
 
 const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {

@@ -17,6 +17,7 @@ import {
   type RoomNotes,
   roomWarning,
   successorsOf,
+  waitsText,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import { networkNotes, unreachedNotes } from "./network-notes.js";
@@ -104,7 +105,7 @@ export function modeOf(leading: Leading | undefined, why: string): { readonly mo
   if (leading === undefined) return { mode: MODES.standby, reason: why };
   const { detector, db, observeOnly } = leading.view;
   const { paused, reason } = db.scheduler;
-  const reasons = [...detector.reasons, observeOnly, paused ? `paused: ${reason}` : ""].filter((r) => r !== "");
+  const reasons = [waitsText(detector.reasons), observeOnly, paused ? `paused: ${reason}` : ""].filter((r) => r !== "");
   const usual = paused && detector.mayPlan ? "paused" : MODES[detector.mode];
   return { mode: observeOnly !== "" && usual === MODES.normal ? MODES.observer : usual, reason: reasons.join("; ") };
 }
@@ -227,7 +228,7 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
 export function detailOf(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
-  return status?.waiting || operation.note;
+  return waitsText(status?.waits ?? []) || operation.note;
 }
 
 export function eventList(view: PlanView, request: { readonly after: number; readonly limit: number }) {

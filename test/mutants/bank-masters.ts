@@ -101,7 +101,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "zombie-without-leader",
     file: "master/plan/housekeeping.ts",
-    find: '  if (leader === undefined) return "no leader confirms it";\n',
+    find: '  if (leader === undefined) return "noLeader";\n',
     replace: "  if (leader === undefined) return undefined;\n",
     invariant: "a replica is cleaned up without its leader's statement that it is no member",
     tests: ["master/plan/rules.test.ts"],
@@ -230,8 +230,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "recovery-though-quorum-is-back",
     file: "master/plan/repair/shard-recovery.ts",
-    find: "    return loss.over ? acting(",
-    replace: "    return !loss.over ? acting(",
+    find: "    return loss.over\n",
+    replace: "    return !loss.over\n",
     invariant: "a recovery does not end when the quorum returns first",
     tests: ["master/plan/repair/shard-recovery.test.ts"],
   },

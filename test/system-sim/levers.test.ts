@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { orderRestore } from "../../master/plan/index.js";
+import { orderRestore, waitsText } from "../../master/plan/index.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { noOpSession } from "../../nodehost/index.js";
 import { changeShards, membersToWire } from "../../shared/client/masters/index.js";
@@ -82,7 +82,7 @@ class Scenario extends SystemRun {
   }
 
   planSays(text: RegExp): boolean {
-    return this.master.loop.lastPlan?.notDone.some((reason) => text.test(reason.text)) === true;
+    return this.master.loop.lastPlan?.notDone.some((reason) => text.test(waitsText(reason.waits))) === true;
   }
 
   plannerEvents(): string[] {

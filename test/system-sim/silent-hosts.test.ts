@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recoverShards } from "../../master/api/recover-shards.js";
 import { restoreShards } from "../../master/api/restore-shards.js";
+import { waitsText } from "../../master/plan/index.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
@@ -87,8 +88,8 @@ test("hosts that answer only through another one keep their shards available, an
   const { system, shardId } = world;
   const { plan, view } = world.leading;
   assert.equal(plan.unavailableShards, 0);
-  assert.doesNotMatch(plan.shards.map(({ waiting }) => waiting).join(), /no leader can reach it/);
-  assert.match(view.detector.reasons.join(), /^large outage[^;]*; check NATS, because these answer/);
+  assert.doesNotMatch(plan.shards.map(({ waits }) => waitsText(waits)).join(), /no leader can reach it/);
+  assert.match(waitsText(view.detector.reasons), /^large outage[^;]*; check NATS, because these answer/);
   assert.match(view.detector.hosts.get(system.hostIdOf(1))?.reason ?? "", /answers on its API port/);
   assert.deepEqual((await world.recover()).shards, []);
   await assert.rejects(world.recover({ shards: [{ shardId }] }), /is not lost|has a leader/);

@@ -6,7 +6,7 @@ import type { Sliced } from "../../../shared/env/time-slices.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { roomNotes } from "../../plan/index.js";
+import { roomNotes, waitsText } from "../../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
@@ -56,7 +56,7 @@ export function* overview(looking: Looking): Sliced<object> {
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
   // Reasons that concern the whole deployment.
-  const notes = plan.notDone.filter((reason) => reason.shardId === 0).map((reason) => reason.text);
+  const notes = plan.notDone.filter((reason) => reason.shardId === 0).map(({ waits }) => waitsText(waits));
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);

@@ -4,6 +4,7 @@ import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ObservationImage } from "../../detect/index.js";
+import { waitsText } from "../../plan/index.js";
 import { hostsShown } from "../../views/views.js";
 import { look } from "./dashboard-queries.js";
 
@@ -118,7 +119,7 @@ describe("dashboard queries with 2,100 hosts", () => {
     const planned = big.plan.notDone.filter((reason) => reason.shardId === shardId || reason.shardId === 0);
     assert.deepEqual(
       notDone,
-      planned.map((reason) => reason.text),
+      planned.map((reason) => waitsText(reason.waits)),
     );
   });
 

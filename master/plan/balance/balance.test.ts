@@ -14,6 +14,7 @@ import {
 } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { waitsText } from "../wait-text.js";
 
 test("new hosts get their share: no unnecessary move, no shard twice, then ten rounds without a move", () => {
   const world = World.ready(3, many(30));
@@ -70,11 +71,14 @@ test("nothing is moved for balance while a host is missing, or shortly after; th
   join(world, 5);
   world.run(30_000);
   assert.equal(moves(world) + world.state.operations.size, 0);
-  assert.match(world.lastPlan?.notDone.map((r) => r.text).join() ?? "", /balancing waits: host h4 is Disconnected/);
+  assert.match(
+    world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join() ?? "",
+    /balancing waits: host h4 is Disconnected/,
+  );
   world.host(4).linked = true;
   world.run(CONFIG.calmMs / 2);
   assert.equal(world.state.operations.size, 0);
-  assert.match(world.lastPlan?.notDone.map((r) => r.text).join() ?? "", /balancing waits/);
+  assert.match(world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join() ?? "", /balancing waits/);
   assert.ok(world.runUntil(() => apart(counts(world)) <= 2, LONG_MS));
   quiet(world);
 });
@@ -169,7 +173,7 @@ test("outside of its time window balancing stops, and says so; repairs continue"
   join(world, 4);
   world.run(CONFIG.calmMs + LONG_MS);
   assert.equal(moves(world), 0);
-  assert.ok(world.step().notDone.some((r) => r.text === "balancing waits for its window"));
+  assert.ok(world.step().notDone.some((r) => waitsText(r.waits) === "balancing waits for its window"));
   world.balanceUntilMs = world.nowMs + 2 * LONG_MS;
   assert.ok(world.runUntil(() => apart(counts(world)) <= 2, LONG_MS));
   assert.ok(moves(world) > 0);

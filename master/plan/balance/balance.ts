@@ -16,7 +16,8 @@ import { compareRanks, placeReplica, spreadCost } from "../placement/placement.j
 import { DISK } from "../placement/resources.js";
 import { standIn } from "../repair/repair.js";
 import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
-import type { PlannedAction, Reason } from "../types.js";
+import type { PlannedAction } from "../types.js";
+import type { BalanceObstacle, Wait } from "../waits.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
 import type { StuckShard } from "./hot-shards.js";
 import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
@@ -30,10 +31,10 @@ const TRIES_MAX = 64;
 
 export interface Balance {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly Reason[];
+  readonly waits: readonly Wait[];
 }
 
-const NOTHING: Balance = { actions: [], notDone: [] };
+const NOTHING: Balance = { actions: [], waits: [] };
 
 /** `busy`: repairs are needed or in progress. */
 export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balance, undefined> {
@@ -43,7 +44,7 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   if (why !== undefined) {
     const uneven = spreadOf(hosts.map((h) => ctx.weightOf(h.hostId)));
     const isWanted = uneven > toleranceOf(ctx, hosts) || (ctx.view.crowded?.size ?? 0) > 0;
-    return isWanted ? { actions: [], notDone: [{ shardId: 0, text: why }] } : NOTHING;
+    return isWanted ? { actions: [], waits: [{ kind: "balancing", obstacle: why }] } : NOTHING;
   }
   // Reports change slowly, and checking all shards in every pass would cost too much.
   if (ctx.cooling("balance", Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs))) {
@@ -56,29 +57,27 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   yield* improve(ctx, recent, actions);
   yield* even({ ctx, hosts, recent, actions });
   const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
-  if (quick.length < 2) return { actions, notDone: [] };
+  if (quick.length < 2) return { actions, waits: [] };
   const { actions: transfers, stuck } = yield* balanceLeaders(ctx, quick);
   if (stuck !== undefined && actions.length === 0) actions.push(...makeWay({ ctx, hosts, recent, actions }, stuck));
-  return { actions: [...actions, ...transfers], notDone: [] };
+  return { actions: [...actions, ...transfers], waits: [] };
 }
 
 /** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
 const CALM: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
 
 /** Nothing is balanced while a host is missing, as its return would undo the moves. Hosts without members do not matter. */
-function whyNotCalm(ctx: PlanContext, busy: boolean): string | undefined {
-  if (busy) return "balancing waits: repairs come first";
-  if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return "balancing waits for its window";
-  if (ctx.view.detector.mode !== "normal") return "balancing waits: hosts are missing";
+function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefined {
+  if (busy) return { kind: "repairs" };
+  if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return { kind: "window" };
+  if (ctx.view.detector.mode !== "normal") return { kind: "hostsMissing" };
   for (const host of ctx.view.db.hosts.values()) {
     if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
     const state = ctx.host(host.hostId)?.state ?? "Unknown";
-    if (!CALM.has(state)) return `balancing waits: host ${host.hostId} is ${state}`;
+    if (!CALM.has(state)) return { kind: "hostAway", hostId: host.hostId, state };
   }
   const { calmMs } = ctx.view.config;
-  return ctx.held("calm", calmMs)
-    ? undefined
-    : `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`;
+  return ctx.held("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
 }
 
 /** Moves voters to hosts that fit the placement rules or the spread better. */

@@ -55,7 +55,7 @@ export function countOf({ counts }: Round, hostId: HostId): number {
  * Facts of a shard whose leader can transfer the leadership, without an open operation and without a recent transfer.
  */
 export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
-  if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== "") return undefined;
+  if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
   if (ctx.cooling(`lead.${shard.shardId}`, ctx.view.config.coolMs)) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
   return facts.leader === undefined || isLeaderStill(facts) ? undefined : facts;

@@ -8,6 +8,7 @@ import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
+import type { Wait } from "../waits.js";
 import { isFaster } from "./slow-hosts.js";
 
 const SLOW_WEIGHT = 1e9;
@@ -26,7 +27,7 @@ export function* leaveSlowHosts(ctx: PlanContext): Generator<void, readonly Plan
   for (const [hostId, why] of ctx.slow.hosts) {
     for (const { isLeader, shardId } of ctx.view.image.replicasOn(hostId)) {
       const shard = isLeader ? ctx.view.db.shards.get(shardId) : undefined;
-      if (shard?.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== "") continue;
+      if (shard?.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) continue;
       const facts = shardFacts(ctx, shard, shard.confirmed);
       if (facts.leader?.hostId !== hostId) continue;
       const faster = (other: HostId): boolean => !ctx.slow.hosts.has(other) && isFaster(ctx.view, other, hostId);
@@ -48,10 +49,10 @@ export function handOver(
   const { leader, shard } = facts;
   if (leader === undefined) return NO_HOUSEKEEPING;
   const { hostId } = leader;
-  const waitingFor = (text: string): Housekeeping => ({ actions: [], doing: [], waiting: [text] });
+  const waitingFor = (wait: Wait): Housekeeping => ({ actions: [], doing: [], waiting: [wait] });
   const target = successor(ctx, facts, (to) => to !== hostId && fits(to));
-  if (target === undefined) return waitingFor(`${why}, and no other voter may lead`);
-  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor(`${why}; waiting for other leader transfers`);
+  if (target === undefined) return waitingFor({ kind: "noNextLeader", reason: why });
+  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
   const { replicaId } = target;
   const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
   ctx.since(choiceKey(facts, target));

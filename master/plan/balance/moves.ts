@@ -47,7 +47,7 @@ export function movedLately(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
 /** Facts of a shard that is healthy and has no open operation; otherwise undefined. */
 export function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
-  if (ctx.heldBack(shard) !== "") return undefined;
+  if (ctx.heldBack(shard) !== undefined) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
   const { leader, members, voters, inconsistent, toConfirm } = facts;
   const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;

@@ -10,17 +10,19 @@ import { type HostRecord, placesOf, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { RESOURCES, type Resource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
+import type { ReliefObstacle } from "../waits.js";
 import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
 
 /** Only the hosts with the most room are tried. */
 const TARGETS_MAX = 64;
 const SHARDS_PER_SLICE = 16;
-const NO_PLACE = "no other host has room for them in an equal spread";
+/** Number of different obstacles that are kept for a host. */
+const OBSTACLES_MAX = 3;
 
 export interface Relief {
   readonly actions: PlannedAction[];
   /** Why nothing leaves a host that is above the mark. */
-  readonly unrelieved: Map<HostId, string>;
+  readonly unrelieved: Map<HostId, readonly ReliefObstacle[]>;
 }
 
 /** `areRepairsQueued`: repairs that have a place wait for a limit of copies. */
@@ -31,7 +33,7 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Generator
       if (!ctx.room.isAbove(hostId, resource, "relief")) continue;
       if (ctx.steadyDataSet(hostId) === undefined || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
-      if (why !== "") relief.unrelieved.set(hostId, why);
+      if (why.length > 0) relief.unrelieved.set(hostId, why);
     }
   }
   return relief;
@@ -44,10 +46,14 @@ function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolea
   return !ctx.held(`short.${hostId}.${resource.name}`, ctx.view.config.timing.suspectMs);
 }
 
-function whyNotNow({ mayPlan, restraints, view }: PlanContext, areRepairsQueued: boolean): string | undefined {
-  if (!mayPlan || view.detector.mode !== "normal") return restraints.join("; ");
-  if (view.wallClockMs >= view.balanceUntilMs) return "moves wait for the setting balanceWindow";
-  return areRepairsQueued ? "repairs come first" : undefined;
+function whyNotNow(
+  { mayPlan, restraints, view }: PlanContext,
+  areRepairsQueued: boolean,
+): ReliefObstacle[] | undefined {
+  if (!mayPlan || view.detector.mode !== "normal")
+    return restraints.map((restraint) => ({ kind: "restrained", restraint }));
+  if (view.wallClockMs >= view.balanceUntilMs) return [{ kind: "window" }];
+  return areRepairsQueued ? [{ kind: "repairs" }] : undefined;
 }
 
 /** Moves the largest replicas first. Returns what is in the way, if no replica leaves. */
@@ -56,10 +62,10 @@ function* unload(
   from: HostId,
   resource: Resource,
   actions: PlannedAction[],
-): Generator<void, string> {
+): Generator<void, ReliefObstacle[]> {
   const { room } = ctx;
   const targets = inUse(ctx).filter(({ hostId }) => !room.isAbove(hostId, resource, "balance"));
-  if (targets.length === 0) return NO_PLACE;
+  if (targets.length === 0) return [{ kind: "noPlace" }];
   targets.sort((a, b) => room.freeBytes(b.hostId, resource) - room.freeBytes(a.hostId, resource) || 0);
   const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: movedLately(ctx) };
   const held = [...ctx.view.image.shardsOn(from)]
@@ -70,18 +76,19 @@ function* unload(
     }))
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
   let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
-  const obstacles = new Set<string>();
+  const obstacles = new Map<string, ReliefObstacle>();
   for (const [i, { shardId, bytes }] of held.filter((one) => one.bytes > 0 && !one.leaves).entries()) {
     if (i % SHARDS_PER_SLICE === 0) yield;
     if (!room.isAbove(from, resource, "relief", freedBytes)) break;
     const move = moveAway(unloading, shardId);
-    if (typeof move === "string") obstacles.add(move);
+    // Many shards have the same obstacle.
+    if ("obstacle" in move) obstacles.set(JSON.stringify(move.obstacle), move.obstacle);
     else {
       actions.push(move);
       freedBytes += bytes;
     }
   }
-  return freedBytes > 0 ? "" : [...obstacles].slice(0, 3).join("; ");
+  return freedBytes > 0 ? [] : [...obstacles.values()].slice(0, OBSTACLES_MAX);
 }
 
 /** A report has a replica until its data is removed, which is some time after its move. */
@@ -102,18 +109,21 @@ interface Unloading {
 }
 
 /** The move, or why there is none. */
-function moveAway({ ctx, from, resource, targets, recent }: Unloading, shardId: ShardId): PlannedAction | string {
+function moveAway(
+  { ctx, from, resource, targets, recent }: Unloading,
+  shardId: ShardId,
+): PlannedAction | { readonly obstacle: ReliefObstacle } {
   const shard = ctx.view.db.shards.get(shardId);
-  if (shard === undefined) return "a shard is not known to the masters";
-  if (ctx.heldBack(shard) !== "") return `a shard stays, because ${ctx.heldBack(shard).replace(/^held/, "it is held")}`;
-  if (recent.get(shardId)?.hot === true) return "a shard was moved a short time ago";
+  if (shard === undefined) return { obstacle: { kind: "unknownShard" } };
+  const by = ctx.heldBack(shard);
+  if (by !== undefined) return { obstacle: { kind: "heldBack", by } };
+  if (recent.get(shardId)?.hot === true) return { obstacle: { kind: "movedLately" } };
   const facts = settled(ctx, shard);
   const victim = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
-  if (facts === undefined || victim === undefined)
-    return "a shard is not at full strength, or has only a witness there";
+  if (facts === undefined || victim === undefined) return { obstacle: { kind: "notSettled" } };
   const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
-  if (free.length === 0) return "the limit of concurrent moves is reached";
+  if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
   const host = free.find((to) => mayGo(ctx, facts, victim, to));
-  if (host === undefined) return NO_PLACE;
+  if (host === undefined) return { obstacle: { kind: "noPlace" } };
   return startMove(ctx, facts, { victim, host, why: `its ${resource.name} is nearly full` });
 }

@@ -6,6 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import { type ShardFacts, shardFacts } from "../shard-status.js";
+import { waitsText, waitText } from "../wait-text.js";
 
 /** A shard with a leader at its confirmed membership. */
 export interface LedShard extends ShardFacts {
@@ -24,11 +25,11 @@ export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
   }
   if (!ctx.mayPlan) {
     const code = detector.mode === "warming" ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
-    throw new OpError(code, `the masters are making no changes at the moment: ${ctx.restraints.join("; ")}`);
+    throw new OpError(code, `the masters are making no changes at the moment: ${waitsText(ctx.restraints)}`);
   }
   const held = ctx.holdOf(shard);
-  if (held !== "")
-    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} is ${held}; drumline shard release ends that`);
+  if (held !== undefined)
+    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} is ${waitText(held)}; drumline shard release ends that`);
   const operation = db.operations.get(shard.operationId);
   if (operation !== undefined) {
     const what = `operation ${operation.operationId} (${operation.kind}) of shard ${shardId} is open`;

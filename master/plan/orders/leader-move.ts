@@ -12,7 +12,9 @@ import { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
 import { filterText, fits } from "../placement/placement-rules.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
-import type { PlannedAction, PlanView, Reason } from "../types.js";
+import type { NotDone, PlannedAction, PlanView } from "../types.js";
+import { leadObstacleText } from "../wait-text.js";
+import type { LeadObstacle } from "../waits.js";
 import { changeable, type LedShard } from "./changeable.js";
 
 export interface OrderedLeader {
@@ -40,25 +42,31 @@ export function orderLeader(view: PlanView, shardId: ShardId, hostId: HostId): O
   if (info.replicaId === replicaId)
     return { replicaId, leads: true, lines: [`replica ${replicaId} on ${hostId} leads`] };
   const why = whyNotLead(ctx, facts, target);
-  if (why !== "")
-    throw new OpError("DL_ERR_UNSAFE", `replica ${replicaId} on ${hostId} cannot become the leader: ${why}`);
+  if (why !== undefined)
+    throw new OpError(
+      "DL_ERR_UNSAFE",
+      `replica ${replicaId} on ${hostId} cannot become the leader: ${leadObstacleText(why)}`,
+    );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
   return { replicaId, leads: false, lines: [line] };
 }
 
-/** The reason why the member may not lead; empty if it may. */
-export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target: MemberFacts): string {
+/** The reason why the member may not lead; undefined if it may. */
+export function whyNotLead(
+  ctx: PlanContext,
+  { shard, voters }: LedShard,
+  target: MemberFacts,
+): LeadObstacle | undefined {
   const { hostId } = target;
-  if (!target.live)
-    return target.condition === "running" ? `it lags at index ${target.match}` : `it is ${target.condition}`;
-  if (target.trouble !== undefined) return `it is ${troubleText(target.trouble)}`;
+  if (!target.live) return { kind: "notLive", condition: target.condition, match: target.match };
+  if (target.trouble !== undefined) return { kind: "trouble", evidence: troubleText(target.trouble) };
   const shedding = ctx.whySheds(hostId);
-  if (shedding !== undefined) return `the host is ${shedding}`;
+  if (shedding !== undefined) return { kind: "host", state: shedding };
   const state = ctx.host(hostId)?.state ?? "Unknown";
-  if (state !== "Up" && state !== "Restarted") return `the host is ${state.toLowerCase()}`;
-  if (ctx.isFull(hostId)) return "the disk of the host is full";
+  if (state !== "Up" && state !== "Restarted") return { kind: "host", state };
+  if (ctx.isFull(hostId)) return { kind: "diskFull" };
   const slow = ctx.slow.hosts.get(hostId);
-  if (slow !== undefined) return `the host is slow (${slow})`;
+  if (slow !== undefined) return { kind: "slow", evidence: slow };
   const rule = ctx.rules(shard.spec).leader;
   const isPreferred = ({ hostId: at }: MemberFacts): boolean => {
     const host = ctx.view.db.hosts.get(at);
@@ -69,19 +77,19 @@ export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target
     isPreferred(target) ||
     !voters.some((m) => m.live && m.trouble === undefined && isPreferred(m))
   )
-    return "";
-  return `the shard has the rule leader=${filterText(rule)}`;
+    return undefined;
+  return { kind: "rule", filters: filterText(rule) };
 }
 
 interface Ordered {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly Reason[];
+  readonly notDone: readonly NotDone[];
 }
 
 /** Requests the transfers of all open orders. */
 export function orderedLeaders(ctx: PlanContext): Ordered {
   const actions: PlannedAction[] = [];
-  const notDone: Reason[] = [];
+  const notDone: NotDone[] = [];
   for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.leaderOrders ?? []) : []) {
     const facts = ledShard(ctx, shardId);
     const target = facts?.voters.find((m) => m.replicaId === replicaId);
@@ -91,8 +99,9 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     if (info.replicaId === replicaId) continue;
     const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
     const why = whyNotLead(ctx, facts, target);
-    if (why !== "") notDone.push({ shardId, text: `${text}: ${why}` });
-    if (why !== "" || !ctx.takeTransfer(hostId, target.hostId)) continue;
+    if (why !== undefined)
+      notDone.push({ shardId, waits: [{ kind: "leaderRequest", replicaId, hostId: target.hostId, obstacle: why }] });
+    if (why !== undefined || !ctx.takeTransfer(hostId, target.hostId)) continue;
     const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
     const action = repeated(request, { kind: "transferLeader", replicaId });
     if (action !== undefined) actions.push(action);
@@ -103,7 +112,7 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
 /** Undefined if the shard is deleted, held, or without a leader. */
 export function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
   const shard = ctx.view.db.shards.get(shardId);
-  if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== "") return undefined;
+  if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== undefined) return undefined;
   const facts: ShardFacts = shardFacts(ctx, shard, shard.confirmed);
   return facts.leader === undefined ? undefined : { ...facts, leader: facts.leader };
 }

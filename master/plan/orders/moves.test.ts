@@ -9,6 +9,7 @@ import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
 import { orderLeader, orderMove } from "../index.js";
+import { waitsText } from "../wait-text.js";
 
 function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);
@@ -202,7 +203,9 @@ test("a leadership is refused where the planner would take it away again", () =>
   world.leaderOrders = new Map([[2, [...m].find(([, hostId]) => hostId === other)?.[0] ?? 0]]);
   world.run(10_000);
   assert.notEqual(leaderHost(world, 2), other);
-  assert.ok(world.lastPlan?.notDone.some(({ text }) => /as requested: the host is in maintenance/.test(text)));
+  assert.ok(
+    world.lastPlan?.notDone.some(({ waits }) => /as requested: the host is in maintenance/.test(waitsText(waits))),
+  );
 });
 
 test("a leadership that is ordered back and forth moves without a retry each time", () => {

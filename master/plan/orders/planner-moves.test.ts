@@ -6,6 +6,7 @@ import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { orderLeader, orderMove, plan } from "../index.js";
+import { waitsText } from "../wait-text.js";
 
 const OWN = { placement: ["balance=planner"] };
 const COOL_MS = 120_000;
@@ -49,7 +50,7 @@ function refused(world: World, placement: World["placements"][number]): string {
     actions.filter(({ reason }) => reason.includes("by the planner")),
     [],
   );
-  return shards.find(({ shardId }) => shardId === placement.shardId)?.waiting ?? "";
+  return waitsText(shards.find(({ shardId }) => shardId === placement.shardId)?.waits ?? []);
 }
 
 test("voters, witnesses, non-voters and the leader go where the planner wants them, and then nothing happens", () => {

@@ -15,6 +15,7 @@ import { repeated } from "../housekeeping.js";
 import { hasPlanner } from "../placement/placement-rules.js";
 import type { MemberFacts } from "../shard-status.js";
 import type { PlannedAction, ShardStatus } from "../types.js";
+import { type LeadObstacle, type ModuleStep, type MoveObstacle, NO_WAITS, type Wait } from "../waits.js";
 import type { LedShard } from "./changeable.js";
 import { ledShard, whyNotLead } from "./leader-move.js";
 import { whyForbidden } from "./replica-move.js";
@@ -22,7 +23,7 @@ import { whyForbidden } from "./replica-move.js";
 const SHARDS_PER_SLICE = 32;
 
 /** An action, or the reason why it is not taken; undefined = there is nothing to do. */
-type Step = PlannedAction | string | undefined;
+type Step = PlannedAction | { readonly blocked: ModuleStep } | undefined;
 
 /** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
 export function* followPlanner(
@@ -38,15 +39,17 @@ export function* followPlanner(
     if (status !== undefined && status.health !== "healthy") continue;
     const facts = ledShard(ctx, shardId);
     if (facts === undefined || facts.shard.operationId !== 0 || !hasPlanner(facts.shard.spec)) continue;
-    const reasons: string[] = [];
+    const waits: Wait[] = [];
     for (const step of stepsOf(ctx, facts, wanted)) {
-      if (typeof step === "string") reasons.push(`the planner wants ${step}`);
-      if (typeof step !== "object") continue;
+      if (step === undefined) continue;
+      if ("blocked" in step) {
+        waits.push({ kind: "moduleStep", step: step.blocked });
+        continue;
+      }
       actions.push(step);
       break;
     }
-    if (reasons.length === 0) continue;
-    const waiting = [status?.waiting, ...reasons].filter(Boolean).join("; ");
+    if (waits.length === 0) continue;
     const doing = status?.doing ?? "";
     statuses.set(shardId, {
       ...status,
@@ -55,7 +58,7 @@ export function* followPlanner(
       unavailable: false,
       margin: facts.margin,
       doing,
-      waiting,
+      waits: [...(status?.waits ?? NO_WAITS), ...waits],
     });
   }
   return actions;
@@ -80,17 +83,18 @@ interface Group {
 
 function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }: Group): Step {
   if (hostIds === undefined) return undefined;
-  if (hostIds.length !== members.length) return `${hostIds.length} ${name}: the shard has ${members.length}`;
+  if (hostIds.length !== members.length)
+    return { blocked: { kind: "count", role: name, wanted: hostIds.length, members: members.length } };
   const { shardId } = facts.shard;
   const leaving = members.filter((m) => !hostIds.includes(m.hostId));
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
-  let refusal: string | undefined;
+  let refusal: Step;
   // Tries every pair, because a strict rule may allow a host only in exchange for the member of the same zone.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const victim of leaving) {
-      const against = whyLater(ctx, facts, victim, host) || whyForbidden(ctx, facts, victim, host);
-      if (against !== "") {
-        refusal ??= `a replica on ${host.hostId}: ${against}`;
+      const obstacle = whyLater(ctx, facts, victim, host) ?? whyForbidden(ctx, facts, victim, host);
+      if (obstacle !== undefined) {
+        refusal ??= { blocked: { kind: "move", hostId: host.hostId, obstacle } };
         continue;
       }
       ctx.noteCool(`left.${shardId}.${victim.hostId}`);
@@ -100,31 +104,36 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
   return refusal;
 }
 
-/** The reason why the move must wait; empty if it need not. */
-function whyLater(ctx: PlanContext, { shard }: LedShard, victim: MemberFacts, { hostId }: HostRecord): string {
+/** The reason why the move must wait; undefined if it need not. */
+function whyLater(
+  ctx: PlanContext,
+  { shard }: LedShard,
+  victim: MemberFacts,
+  { hostId }: HostRecord,
+): MoveObstacle | undefined {
   const { shardId, failure } = shard;
   const { coolMs, retryMaxMs } = ctx.view.config;
   if (failure !== undefined && !ctx.held(`planner.failed.${shardId}.${failure.count}`, retryMaxMs)) {
-    return `the last operation failed (${failure.reason})`;
+    return { kind: "failed", reason: failure.reason };
   }
-  if (ctx.repairsOpen > 0) return "repairs come first";
-  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return "a replica has just left this host";
-  if (ctx.room.isLow(hostId, shardId)) return "its disk or heap is nearly full, or would be";
-  return ctx.mayMove(victim.hostId, hostId) ? "" : "the limit of concurrent moves is reached";
+  if (ctx.repairsOpen > 0) return { kind: "repairs" };
+  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return { kind: "justLeft" };
+  if (ctx.room.isLow(hostId, shardId)) return { kind: "lowRoom" };
+  return ctx.mayMove(victim.hostId, hostId) ? undefined : { kind: "moveLimit" };
 }
 
 function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): Step {
   const { shard, leader } = facts;
   if (leader.hostId === hostId) return undefined;
   const { coolMs } = ctx.view.config;
-  const goal = `the leader on ${hostId}`;
+  const blocked = (obstacle: LeadObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
   const target = facts.voters.find((m) => m.hostId === hostId);
-  if (target === undefined) return `${goal}: the shard has no voter there`;
-  if (ctx.cooling(`lead.${shard.shardId}`, coolMs)) return `${goal}: the leader was chosen a short time ago`;
-  if (ctx.cooling(`led.${shard.shardId}.${hostId}`, coolMs)) return `${goal}: it has just left this host`;
+  if (target === undefined) return blocked({ kind: "noVoter" });
+  if (ctx.cooling(`lead.${shard.shardId}`, coolMs)) return blocked({ kind: "chosenLately" });
+  if (ctx.cooling(`led.${shard.shardId}.${hostId}`, coolMs)) return blocked({ kind: "justLeft" });
   const against = whyNotLead(ctx, facts, target);
-  if (against !== "") return `${goal}: ${against}`;
-  if (!ctx.takeTransfer(leader.hostId, hostId)) return `${goal}: the limit of concurrent transfers is reached`;
+  if (against !== undefined) return blocked(against);
+  if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked({ kind: "transferLimit" });
   ctx.noteCool(`led.${shard.shardId}.${leader.hostId}`);
   const { replicaId } = target;
   const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;

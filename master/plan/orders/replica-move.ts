@@ -16,6 +16,8 @@ import { guardStep } from "../repair/quorum-guard.js";
 import { stepsFor } from "../repair/repair.js";
 import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
+import { moveObstacleText } from "../wait-text.js";
+import type { MoveObstacle } from "../waits.js";
 import { changeable } from "./changeable.js";
 
 export interface MoveOrder {
@@ -59,8 +61,8 @@ export function orderMove(view: PlanView, order: MoveOrder): OrderedMove {
     );
   }
   const forbidden = whyForbidden(ctx, facts, victim, host);
-  if (forbidden !== "")
-    throw new OpError("DL_ERR_UNSAFE", `replica ${victim.replicaId} stays on ${from}: ${forbidden}`);
+  if (forbidden !== undefined)
+    throw new OpError("DL_ERR_UNSAFE", `replica ${victim.replicaId} stays on ${from}: ${moveObstacleText(forbidden)}`);
   const { replicaId } = victim;
   const lines = [`replica ${replicaId} of shard ${shardId} moves from ${from} to ${to}: a copy joins, then it leaves`];
   if (facts.leader.info.replicaId === replicaId)
@@ -96,27 +98,31 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveOrder): Order
   };
 }
 
-/** The reason why the move is forbidden; empty if it is allowed. */
-export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, host: HostRecord): string {
+/** The reason why the move is forbidden; undefined if it is allowed. */
+export function whyForbidden(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  victim: MemberFacts,
+  host: HostRecord,
+): MoveObstacle | undefined {
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;
   const { role, replicaId } = victim;
   const unsafe = guardStep(facts, { kind: role === "witness" ? "addWitness" : "addNonVoting" });
-  if (unsafe !== undefined) return unsafe;
-  if (role === "witness" && !dataSets.has(replicaId)) return "it is a witness that was added by hand";
+  if (unsafe !== undefined) return { kind: "unsafe", guard: unsafe };
+  if (role === "witness" && !dataSets.has(replicaId)) return { kind: "manualWitness" };
   const lost = voters.find((m) => m.lost && m !== victim);
-  if (lost !== undefined) return `replica ${lost.replicaId} on ${lost.hostId} is lost, and is replaced first`;
-  if (voters.length !== spec.voters)
-    return `the shard has ${voters.length} of ${spec.voters} voters, and is repaired first`;
+  if (lost !== undefined) return { kind: "lostVoter", replicaId: lost.replicaId, hostId: lost.hostId };
+  if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
   const taken = hostsHolding(ctx, facts);
-  if (taken.has(host.hostId)) return `${host.hostId} holds a replica of the shard, or data of a former one`;
+  if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
   const staying = stayingHosts(facts, victim);
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "order" as const };
   const unfit = whyNot(ctx, host, request);
-  if (unfit !== undefined) return `${host.hostId} is ${unfit}`;
+  if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
   return role === "nonVoting" && !isWantedThere(ctx, facts, victim, host)
-    ? `no placement rule allows it on ${host.hostId}`
-    : "";
+    ? { kind: "noSlot", hostId: host.hostId }
+    : undefined;
 }
 
 /** True if the non-voting member fills a slot of the rules on the new host, and leaves none empty. */

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { CONFIG, WorldHost } from "../../../test/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
 import { explainShard, placeChange } from "../index.js";
+import { waitsText } from "../wait-text.js";
 import { parseRules, rulesProblem } from "./placement-rules.js";
 
 const LONG_MS = 240_000;
@@ -116,7 +117,7 @@ test("vary, strict: two voters in two zones rather than two in one, with the rea
   world.kill(5);
   world.run(60_000);
   assert.ok(voters(world).includes("h5"), "the lost voter stays: there is no place for another");
-  assert.match(world.lastPlan?.shards[0]?.waiting ?? "", /with a label zone that another voter has/);
+  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /with a label zone that another voter has/);
   assert.equal(world.lastPlan?.shards[0]?.health, "unplaceable");
   const host = new WorldHost("h6");
   host.labels = { zone: "d" };
@@ -170,7 +171,7 @@ test("groups do not hide each other or voters: each has its own members", () => 
   world.kill(Number(lost.slice(1)));
   world.run(60_000);
   const status = world.lastPlan?.shards[0];
-  assert.match(`${status?.waiting}`, /missing group far/);
+  assert.match(waitsText(status?.waits ?? []), /missing group far/);
   assert.deepEqual(values(world, readers(world)), ["a", "a"], "the other group is not touched");
   world.start(Number(lost.slice(1)));
   settled(world);
@@ -178,7 +179,7 @@ test("groups do not hide each other or voters: each has its own members", () => 
   const near = readers(world).find((h) => world.hosts.get(h)?.labels["zone"] === "a") ?? "";
   world.kill(Number(near.slice(1)));
   world.run(60_000);
-  assert.match(`${world.lastPlan?.shards[0]?.waiting}`, /missing group near/);
+  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /missing group near/);
   assert.deepEqual(values(world, readers(world)), ["a", "b"], "the member of the far group does not stand in for it");
 });
 

@@ -10,6 +10,7 @@ import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSp
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
+import type { HostObstacle, HostShortage, Wait } from "../waits.js";
 import type { ReaderSlot } from "./non-votings.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
 import type { Mark, ResourceName } from "./resources.js";
@@ -37,7 +38,7 @@ export interface PlacementRequest {
 }
 
 export interface Unplaced {
-  readonly reason: string;
+  readonly waits: readonly Wait[];
   /** The same hosts may accept the replica later. */
   readonly temporary: boolean;
   /** One of them is at its limit of copies. */
@@ -58,32 +59,35 @@ const LARGE_PART = 1 / 2;
 export function placeReplica(ctx: PlanContext, request: PlacementRequest): Placement {
   const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, request) : undefined;
   if (near !== undefined) return placeOn(near);
-  const rejected = new Map<string, number>();
+  const rejected: { readonly obstacle: HostObstacle; hosts: number }[] = [];
   const candidates: HostRecord[] = [];
   /** Hosts that will accept the replica soon. */
   const soon: HostRecord[] = [];
-  let temporary = false;
   for (const host of ctx.hosts) {
-    const reason = whyNot(ctx, host, request);
-    if (reason === undefined) {
+    const obstacle = whyNot(ctx, host, request);
+    if (obstacle === undefined) {
       candidates.push(host);
       continue;
     }
-    if (reason === BUSY || reason === FILLING || reason === CLEARING) soon.push(host);
-    if (PASSING.has(reason)) temporary = true;
-    rejected.set(reason, (rejected.get(reason) ?? 0) + 1);
+    if (endsSoon(obstacle)) soon.push(host);
+    const same = rejected.find((one) => one.obstacle.kind === obstacle.kind && one.obstacle.name === obstacle.name);
+    if (same === undefined) rejected.push({ obstacle, hosts: 1 });
+    else same.hosts += 1;
   }
   const best = choose(ctx, request, candidates);
   if (best !== undefined) {
     const awaited = soon.find((host) => isWorthWaiting(ctx, request, host, best.host));
     if (awaited === undefined) return placeOn(best.host);
-    const reason = `waiting for ${awaited.hostId}: the others would spread the members worse`;
-    return { reason, temporary: true, busy: whyNot(ctx, awaited, request) === BUSY };
+    const busy = whyNot(ctx, awaited, request)?.kind === "busy";
+    return { waits: [{ kind: "betterHost", hostId: awaited.hostId }], temporary: true, busy };
   }
-  const list = [...rejected].map(([reason, count]) => `${count} ${reason}`).sort();
-  const reason = `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
-  const lacks = (["disk", "heap"] as const).filter((name) => rejected.has(NO_ROOM[name]));
-  return { reason, temporary, busy: rejected.has(BUSY), lacks };
+  const obstacles = rejected.map(({ obstacle }) => obstacle);
+  return {
+    waits: [{ kind: "noHost", rejected }],
+    temporary: obstacles.some(isPassing),
+    busy: obstacles.some(({ kind }) => kind === "busy"),
+    lacks: (["disk", "heap"] as const).filter((name) => obstacles.some((obstacle) => isNoRoom(obstacle, name))),
+  };
 }
 
 /**
@@ -118,40 +122,47 @@ function placeOn({ hostId, dataSetId }: HostRecord): Placement {
   return { place: { replicaId: NEW_REPLICA, hostId, dataSetId } };
 }
 
-export const NO_ROOM: Readonly<Record<ResourceName, string>> = {
-  disk: "without room on the disk",
-  heap: "without room in the heap",
-};
-const FILLING = "without room beside their incoming copies";
-const BUSY = "at the limit of incoming repairs";
-const CLEARING = "still hold data that is being removed";
-/** Obstacles that soon disappear by themselves. */
-const PASSING: ReadonlySet<string> = new Set([BUSY, FILLING, CLEARING, "suspect", "restarted", "unknown"]);
+export function isNoRoom(obstacle: HostObstacle | undefined, resource: ResourceName): boolean {
+  return obstacle?.kind === "noRoom" && obstacle.name === resource;
+}
+
+/** True if the host is fit, and only work that is under way keeps the replica from it. */
+function endsSoon({ kind }: HostObstacle): boolean {
+  return kind === "busy" || kind === "filling" || kind === "clearing";
+}
+
+const PASSING_STATES: ReadonlySet<HostState> = new Set(["Suspect", "Restarted", "Unknown"]);
+
+/** True for obstacles that soon disappear by themselves. */
+function isPassing(obstacle: HostObstacle): boolean {
+  return obstacle.kind === "state" ? PASSING_STATES.has(obstacle.name) : endsSoon(obstacle);
+}
 
 /** Why a host cannot take a replica of this shard; undefined = it can. */
-export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementRequest): string | undefined {
-  if (host.removed) return "removed";
+export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementRequest): HostObstacle | undefined {
+  if (host.removed) return { kind: "state", name: "Removed" };
   const isTaken = request.taken.has(host.hostId);
-  if (isTaken && !isClearing(ctx, host.hostId, request)) return "already hold a replica or its data";
-  if (!host.admitted) return "not admitted";
-  if (host.draining) return "draining";
-  if (isTooOld(ctx.view, host.hostId)) return "with a version that is too old";
+  if (isTaken && !isClearing(ctx, host.hostId, request)) return { kind: "taken" };
+  if (!host.admitted) return { kind: "notAdmitted" };
+  if (host.draining) return { kind: "draining" };
+  if (isTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
-  if (state === "Isolated") return "unreachable for their peers";
   if (state !== "Up" && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
-    return state.toLowerCase();
+    return { kind: "state", name: state };
   // A host that this master has never heard has no data set to compare.
-  if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return "with an unregistered data set";
-  if (request.role !== "witness" && !host.apps.includes(request.spec.app)) return `without app ${request.spec.app}`;
-  if (request.spec.region !== "" && host.region !== request.spec.region) return `outside region ${request.spec.region}`;
+  if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return { kind: "otherDataSet" };
+  if (request.role !== "witness" && !host.apps.includes(request.spec.app))
+    return { kind: "noApp", name: request.spec.app };
+  if (request.spec.region !== "" && host.region !== request.spec.region)
+    return { kind: "otherRegion", name: request.spec.region };
   const unfit = whyUnfit(ctx, host, request);
   if (unfit !== undefined) return unfit;
   const { role, shardId, mark = "repair" } = request;
   const lack = role === "witness" || mark === "none" ? undefined : ctx.room.lackOf(host.hostId, shardId, mark);
-  if (lack !== undefined) return lack.isTemporary ? FILLING : NO_ROOM[lack.resource.name];
+  if (lack !== undefined) return lack.isTemporary ? { kind: "filling" } : { kind: "noRoom", name: lack.resource.name };
   // Checked last because it is temporary: a permanent reason explains more.
-  if (isTaken) return CLEARING;
-  return request.limited && isBusy(ctx, host.hostId, request) ? BUSY : undefined;
+  if (isTaken) return { kind: "clearing" };
+  return request.limited && isBusy(ctx, host.hostId, request) ? { kind: "busy" } : undefined;
 }
 
 const ABSENT: ReadonlySet<HostState> = new Set(["Unknown", "Suspect", "Restarted", "Disconnected", "Down"]);
@@ -190,17 +201,17 @@ export function whyUnfit(
   ctx: PlanContext,
   host: HostRecord,
   { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
-): string | undefined {
-  if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return `other than the one to cover`;
-  if (slot !== undefined && !fits(host, slot.filters)) return `without ${filterText(slot.filters)}`;
+): HostObstacle | undefined {
+  if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
+  if (slot !== undefined && !fits(host, slot.filters)) return { kind: "filters", name: filterText(slot.filters) };
   if (role !== "voter" || spec.placement.length === 0) return undefined;
   const { voters, vary } = ctx.rules(spec);
-  if (!fits(host, voters)) return `without ${filterText(voters)}`;
+  if (!fits(host, voters)) return { kind: "filters", name: filterText(voters) };
   for (const { key, strict } of vary) {
     if (!strict) continue;
     const value = labelOf(host, key);
-    if (value === undefined) return `without label ${key}`;
-    if (alike(ctx, key, value, staying) > 0) return `with a label ${key} that another voter has`;
+    if (value === undefined) return { kind: "noLabel", name: key };
+    if (alike(ctx, key, value, staying) > 0) return { kind: "sameLabel", name: key };
   }
   return undefined;
 }
@@ -313,7 +324,7 @@ export function placeShard(
   ctx: PlanContext,
   spec: ShardSpec,
   acceptsAbsent = true,
-): { readonly places: readonly ReplicaPlace[] } | { readonly reason: string } {
+): { readonly places: readonly ReplicaPlace[] } | HostShortage {
   const places: ReplicaPlace[] = [];
   for (let i = 0; i < spec.voters; i++) {
     const staying = places.map((p) => p.hostId);
@@ -330,7 +341,7 @@ export function placeShard(
     let placement = placeReplica(ctx, request);
     if (!("place" in placement) && acceptsAbsent && ctx.mayPlan && i > spec.voters / 2)
       placement = placeReplica(ctx, { ...request, acceptsAbsent });
-    if (!("place" in placement)) return { reason: `${i} of ${spec.voters} voters placed; ${placement.reason}` };
+    if (!("place" in placement)) return { placed: i, voters: spec.voters, waits: placement.waits };
     places.push(placement.place);
     ctx.notePlaced(placement.place.hostId);
   }

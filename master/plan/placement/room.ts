@@ -7,7 +7,16 @@
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ObservationView } from "../../detect/index.js";
-import { DISK, type Gauge, type Mark, type Need, RESOURCES, type Resource, UNKNOWN_NEED } from "./resources.js";
+import {
+  DISK,
+  type Gauge,
+  type Mark,
+  type Need,
+  RESOURCES,
+  type Resource,
+  type ResourceName,
+  UNKNOWN_NEED,
+} from "./resources.js";
 
 /** A disk with less free space gets new replicas only as a last resort. */
 const LOW_BYTES = 256 * 1024 * 1024;
@@ -55,7 +64,7 @@ export class Room {
   /** For the answer to an operator's order: a line if the masters would not make this copy by themselves. */
   warnings(hostId: HostId, shardId: ShardId): string[] {
     const name = this.lackOf(hostId, shardId, "repair")?.resource.name;
-    return name === undefined ? [] : [`warning: the ${name} of ${hostId} may be too small for shard ${shardId}`];
+    return name === undefined ? [] : [`warning: ${tooSmallText(name, hostId, shardId)}`];
   }
 
   /** True if the host should get the replica only when no other host can take it. */
@@ -133,6 +142,10 @@ export class Room {
     this.#accounts.set(hostId, accounts);
     return accounts;
   }
+}
+
+export function tooSmallText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
+  return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
 }
 
 function fits({ resource, gauge, assumedBytes }: Account, mark: Mark, need: Need, others: Need): boolean {

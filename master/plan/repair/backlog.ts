@@ -1,8 +1,8 @@
 /** Explains that repairs wait for a limit of copies, and estimates how long all of them will take. */
 
-import { spanText } from "../../../shared/codec/duration.js";
 import { type Operation, targetOf } from "../../db/index.js";
-import type { PlanView, Reason } from "../types.js";
+import type { PlanView } from "../types.js";
+import type { Wait } from "../waits.js";
 
 /** Number of finished copies whose mean duration is used. Older ones may have had other sizes or limits. */
 const SAMPLES_MAX = 20;
@@ -17,24 +17,17 @@ export interface Backlog {
 }
 
 /** `running`: open operations. `max`: the limit for the whole deployment that applies now. */
-export function backlogNotes(view: PlanView, backlog: Backlog, running: number, max: number): Reason[] {
+export function backlogWaits(view: PlanView, backlog: Backlog, running: number, max: number): Wait[] {
   const waiting = backlog.inAll + backlog.perHost;
   if (waiting === 0) return [];
   const { repairsMax, repairsPerHostMax } = view.db.limits;
-  const lowered = max < repairsMax ? `, lowered from ${repairsMax} during this outage` : "";
   const limit =
     backlog.inAll > 0
-      ? `the limit of copies (${max} at a time${lowered}; scheduler limits --copies)`
-      : `the limit of copies to one host (${repairsPerHostMax}; scheduler limits --copies-per-host)`;
+      ? ({ limit: "inAll", max, usualMax: repairsMax } as const)
+      : ({ limit: "perHost", max: repairsPerHostMax, usualMax: repairsPerHostMax } as const);
   const meanMs = meanCopyMs(view);
   const rounds = Math.ceil((waiting + running) / Math.max(1, running));
-  const time =
-    meanMs === undefined
-      ? "the time is estimated once one has ended"
-      : `at the recent pace all are done in about ${roughly(rounds * meanMs)}`;
-  return [
-    { shardId: 0, text: `${waiting === 1 ? "1 repair waits" : `${waiting} repairs wait`} for ${limit}; ${time}` },
-  ];
+  return [{ kind: "backlog", count: waiting, ...limit, ...(meanMs !== undefined && { leftMs: rounds * meanMs }) }];
 }
 
 function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {
@@ -45,8 +38,4 @@ function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {
   const samples = db.history.filter(isSample).slice(-SAMPLES_MAX);
   const sumMs = samples.reduce((sum, { createdAtMs, updatedAtMs }) => sum + updatedAtMs - createdAtMs, 0);
   return samples.length === 0 ? undefined : sumMs / samples.length;
-}
-
-function roughly(ms: number): string {
-  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
 }

@@ -110,7 +110,7 @@ function strike(world: World, kind: Kind, fate: (world: World, host: number) => 
   fate(world, numberOf(target?.hostId));
   world.run(TIMING.suspectMs + 2 * STEP_MS);
   const { actions = [], shards = [] } = world.lastPlan ?? {};
-  assert.ok(hasEnded() || actions.length > 0 || shards[0]?.waiting, `it waits without a word: ${explained()}`);
+  assert.ok(hasEnded() || actions.length > 0 || shards[0]?.waits.length, `it waits without a word: ${explained()}`);
   assert.ok(world.runUntil(hasEnded, 2 * TIMING.downMs), `it does not end: ${explained()}`);
   if (kind.isAlone !== true)
     assert.ok(

@@ -2,24 +2,25 @@
 import type { OperationKind, OperationStep } from "../../db/index.js";
 import type { Unplaced } from "../placement/placement.js";
 import type { PlannedAction } from "../types.js";
+import { NO_WAITS, type Wait } from "../waits.js";
 
 export interface Outcome {
   readonly actions: readonly PlannedAction[];
   /** The current activity; empty = none. */
   readonly doing: string;
-  /** Steps that are not taken, with the reason; empty = none. */
-  readonly waiting: string;
+  /** Why steps are not taken. */
+  readonly waiting: readonly Wait[];
 }
 
-export const nothing: Outcome = { actions: [], doing: "", waiting: "" };
+export const nothing: Outcome = { actions: [], doing: "", waiting: NO_WAITS };
 
 export function acting(action: PlannedAction | undefined, doing: string): Outcome {
-  if (action === undefined) return { actions: [], doing, waiting: "the host is at its limit of concurrent requests" };
-  return { actions: [action], doing, waiting: "" };
+  if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
+  return { actions: [action], doing, waiting: NO_WAITS };
 }
 
-export function waiting(doing: string, text: string): Outcome {
-  return { actions: [], doing, waiting: text };
+export function waiting(doing: string, ...waits: readonly Wait[]): Outcome {
+  return { actions: [], doing, waiting: waits };
 }
 
 /** An operation that the shard needs. Shards with the smallest margin get theirs first, within the limits. */

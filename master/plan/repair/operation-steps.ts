@@ -4,7 +4,6 @@
  * where the old one stopped, under the same operation id (V7).
  */
 
-import { copyLeftMs, copyText } from "../../../shared/codec/size-text.js";
 import { type HostAction, troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
@@ -13,6 +12,8 @@ import type { LeaderClaim } from "../../detect/index.js";
 import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import { hasLostData, type MemberFacts, type ShardFacts } from "../shard-status.js";
+import { waitText } from "../wait-text.js";
+import { NO_WAITS, type Wait } from "../waits.js";
 import { advance, finish, requestTo, retryDelayMs, stepRequestId, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -49,7 +50,7 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (current.expectedLineage !== m.lineage) {
     return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), running.doing);
   }
-  if (facts.leader === undefined) return waiting(running.doing, "no leader has reported the current members");
+  if (facts.leader === undefined) return waiting(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
@@ -59,7 +60,7 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
     return {
       actions: [advance(ctx, operation, { step, ...at, note: "" }), failure],
       doing: running.doing,
-      waiting: "",
+      waiting: NO_WAITS,
     };
   }
   if (end !== undefined) return acting(finish(ctx, operation, end.state, end.note), running.doing);
@@ -78,7 +79,7 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
     return acting(advance(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const step = stepToTake(ctx, facts, operation, current);
-  if ("waiting" in step) return waiting(running.doing, step.waiting);
+  if ("wait" in step) return waiting(running.doing, step.wait);
   return perform({ ...running, doing: describe(operation, step) }, step);
 }
 
@@ -264,14 +265,14 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
   const { ctx, facts, operation, doing } = running;
   const target = step.targets[0];
   const leader = facts.leader;
-  if (target === undefined || leader === undefined) return waiting(doing, "no leader");
+  if (target === undefined || leader === undefined) return waiting(doing, { kind: "noLeader", at: "step" });
   const { replicaId } = target;
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
     case "addWitness":
     case "addNonVoting": {
       const { kind } = step;
-      if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+      if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
       const refusal = guardStep(facts, { kind });
       if (refusal !== undefined) return waiting(doing, refusal);
       return ask(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
@@ -306,7 +307,7 @@ function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId
   if (leader.info.replicaId !== replicaId) return undefined;
   if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
   const { actions } = handOver(ctx, facts, `replica ${replicaId} is being removed`);
-  return actions.length === 0 ? undefined : { actions, doing, waiting: "transferring leadership first" };
+  return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
 }
 
 /**
@@ -322,16 +323,17 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation):
   if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
   // `leaderMoves` transfers all leaderships of a host that is taken out of use.
   const actions = why === "slow" ? handOver(ctx, facts, `host ${from} is slow`, fits).actions : [];
-  return { actions, doing, waiting: "transferring leadership before the copy" };
+  return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
 function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { ctx, facts, doing } = running;
-  if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+  if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
   const stored = ctx.view.image.dataOn(target.hostId, facts.shard.shardId);
-  if (stored === undefined) return waiting(doing, `host ${target.hostId} has not listed its data yet`);
+  if (stored === undefined) return waiting(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
-  if (stored.includes(target.replicaId)) return waiting(doing, "waiting for its restart");
+  if (stored.includes(target.replicaId))
+    return waiting(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
@@ -354,23 +356,23 @@ function catchUp(running: RunningOperation, target: ReplicaPlace): Outcome {
   const copiedBytes = copy?.sentBytes ?? 0;
   const key = `catchUp.${operation.operationId}.${match}.${copiedBytes}`;
   // A restore reports no progress. If it fails, its replica reports a fault.
-  if (member?.restoring === true) return waiting(doing, "the copy is being restored");
-  if (!ctx.current.has(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+  if (member?.restoring === true) return waiting(doing, { kind: "copyLoading" });
+  if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
   if (member !== undefined && ctx.held(key, ctx.view.config.catchUpStallMs)) {
     return acting(finish(ctx, operation, "failed", `no progress beyond index ${match}`), doing);
   }
-  if (copy === undefined) return waiting(doing, `the copy, ${match} of ${commit} log entries`);
-  return waiting(doing, `the copy, ${copyText(copy.sentBytes, copy.totalBytes, copyLeftMs(copy))}`);
+  return waiting(doing, { kind: "copy", match, commit, copy });
 }
 
 /** Sends the request. If it has no effect for a while, it is retried with a new request id. */
 export function ask(running: RunningOperation, hostId: string, replicaId: number, action: HostAction): Outcome {
   const { ctx, facts, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);
-  const refusal = ctx.view.refusals.get(requestId);
-  const saidNo = refusal === undefined ? "" : `${refusal.hostId} answered ${refusal.code}: ${refusal.detail}`;
+  const result = ctx.view.refusals.get(requestId);
+  const refused: Wait | undefined = result && { kind: "refused", result };
   const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
   if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
+    const saidNo = refused === undefined ? "" : waitText(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
       return acting(finish(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`), doing);
     }
@@ -381,5 +383,5 @@ export function ask(running: RunningOperation, hostId: string, replicaId: number
   const { shardId, operationId } = operation;
   const request = requestTo(ctx, { hostId, shardId, operationId, requestId, action, reason: doing });
   const outcome = acting(request, doing);
-  return saidNo === "" ? outcome : { ...outcome, waiting: saidNo };
+  return refused === undefined ? outcome : { ...outcome, waiting: [refused] };
 }

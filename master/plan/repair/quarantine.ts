@@ -9,6 +9,7 @@ import { handOver } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
 import type { ShardFacts } from "../shard-status.js";
+import type { Wait } from "../waits.js";
 
 /** True if the leader's state differs from the majority's, so that nothing may be copied from it. */
 export function isLedByDiverged(ctx: PlanContext, { shard, leader }: ShardFacts): boolean {
@@ -20,13 +21,13 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
   if (ctx.view.db.quarantines.get(shard.shardId) === undefined) return NO_HOUSEKEEPING;
   const actions: Housekeeping["actions"][number][] = [];
   const doing: string[] = [];
-  const waiting: string[] = [];
+  const waiting: Wait[] = [];
   for (const { replicaId, hostId, condition, role } of facts.members) {
     const runs = ctx.current.has(hostId) && ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
     if (condition !== "diverged" || !runs) continue;
     const name = `replica ${replicaId} on ${hostId}, whose state differs`;
     if (role !== "nonVoting" && facts.margin < 0) {
-      waiting.push(`${name}, is not stopped: the others are not a quorum`);
+      waiting.push({ kind: "divergedKept", replicaId, hostId });
       continue;
     }
     const leads = leader?.info.replicaId === replicaId;

@@ -6,6 +6,7 @@
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { type ShardFacts, standsStill } from "../shard-status.js";
+import type { GuardObstacle, GuardWait } from "../waits.js";
 
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
@@ -15,15 +16,20 @@ export type MembershipStep =
   | { readonly kind: "remove"; readonly replicaId: ReplicaId };
 
 /** Why the step must not be taken now; undefined = it is safe. */
-export function guardStep(facts: ShardFacts, step: MembershipStep): string | undefined {
-  if (facts.leader === undefined) return "no leader at the confirmed membership";
-  if (facts.margin < 0) return `${facts.margin + facts.quorum} live voters, quorum is ${facts.quorum}`;
+export function guardStep(facts: ShardFacts, step: MembershipStep): GuardWait | undefined {
+  const obstacle = obstacleOf(facts, step);
+  return obstacle && { kind: "quorumGuard", obstacle };
+}
+
+function obstacleOf(facts: ShardFacts, step: MembershipStep): GuardObstacle | undefined {
+  if (facts.leader === undefined) return { kind: "noLeader" };
+  if (facts.margin < 0) return { kind: "noQuorum", live: facts.margin + facts.quorum, quorum: facts.quorum };
   let voters = facts.voters.length + facts.witnesses.length;
   let live = facts.margin + facts.quorum;
   if (step.kind === "promote") {
     const member = facts.members.find((m) => m.replicaId === step.replicaId);
-    if (member === undefined || !member.live) return `replica ${step.replicaId} is down or has not caught up`;
-    if (member.role !== "nonVoting") return `replica ${step.replicaId} already votes`;
+    if (member === undefined || !member.live) return { kind: "notLive", replicaId: step.replicaId };
+    if (member.role !== "nonVoting") return { kind: "votes", replicaId: step.replicaId };
     voters += 1;
     live += 1;
   }
@@ -35,10 +41,10 @@ export function guardStep(facts: ShardFacts, step: MembershipStep): string | und
       if (member.live) live -= 1;
     }
     if (!facts.voters.some((m) => m.live && !standsStill(m) && m.replicaId !== step.replicaId))
-      return "no live voter would be left";
+      return { kind: "noLiveVoter" };
   }
   const quorum = Math.floor(voters / 2) + 1;
-  if (voters < 1) return "the last voter cannot be removed";
-  if (live < quorum) return `afterwards ${live} live voters of ${voters}, quorum ${quorum}`;
+  if (voters < 1) return { kind: "lastVoter" };
+  if (live < quorum) return { kind: "noQuorumAfter", live, voters, quorum };
   return undefined;
 }

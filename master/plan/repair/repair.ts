@@ -21,6 +21,7 @@ import {
   whyUnfit,
 } from "../placement/placement.js";
 import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { finding, NO_WAITS, type Wait } from "../waits.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -31,9 +32,9 @@ import { restartInPlace } from "./stalled.js";
 export type Decision =
   | { readonly wantedOperation: WantedOperation }
   /** Something is needed but cannot be done now; empty = nothing is needed. */
-  | { readonly waiting: string };
+  | { readonly waiting: readonly Wait[] };
 
-const NOTHING: Decision = { waiting: "" };
+const NOTHING: Decision = { waiting: NO_WAITS };
 
 export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   const { voters, nonVotings, shard } = facts;
@@ -141,7 +142,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
 
 function removing(facts: ShardFacts, victim: MemberFacts, reason: string): Decision {
   const refusal = guardStep(facts, { kind: "remove", replicaId: victim.replicaId });
-  if (refusal !== undefined) return { waiting: `not removing replica ${victim.replicaId}: ${refusal}` };
+  if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: victim.replicaId } }] };
   const steps = [step("remove", placeOf(facts, victim))];
   return { wantedOperation: { kind: "remove", reason, build: () => ({ kind: "remove", steps }) } };
 }
@@ -154,13 +155,14 @@ interface Need {
 
 function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: Need): Decision {
   const refusal = guardStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
-  if (refusal !== undefined) return { waiting: `${reason}; not adding a replica: ${refusal}` };
-  if (isLedByDiverged(ctx, facts)) return { waiting: `${reason}; a replica whose state differs leads` };
+  const delayed = (wait: Wait): Decision => ({ waiting: [finding("wanted", reason), wait] });
+  if (refusal !== undefined) return delayed({ ...refusal, blocked: "add" });
+  if (isLedByDiverged(ctx, facts)) return delayed({ kind: "divergedLeader" });
   const failure = facts.shard.failure;
   if (failure !== undefined) {
     const key = `failure.${facts.shard.shardId}.${failure.count}`;
     if (!ctx.held(key, retryDelayMs(ctx, failure.count))) {
-      return { waiting: `${reason}; trying again later, operation ${failure.operationId} failed: ${failure.reason}` };
+      return delayed({ kind: "retryDelay", operationId: failure.operationId, reason: failure.reason });
     }
   }
   const build: WantedOperation["build"] = () => {
@@ -177,8 +179,8 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const placement = placeFirst(ctx, facts, { ...request, isPatient, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (!placement.temporary && victim?.trouble !== undefined) {
-      const { action, text } = restartInPlace(ctx, facts, victim);
-      return { ...placement, reason: `${placement.reason}; ${text}`, instead: action };
+      const { action, wait } = restartInPlace(ctx, facts, victim);
+      return { ...placement, waits: [...placement.waits, wait], instead: action };
     }
     if (placement.temporary || old === undefined || !makesRoom(facts, victim)) return placement;
     return { kind: "remove", steps: [step("remove", old)] };

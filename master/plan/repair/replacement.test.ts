@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { LONG_MS, settled } from "../../../test/planner/balance-kit.js";
 import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
 import { type Operation, type OperationKind, type ShardSpec, type StepKind, targetOf } from "../../db/index.js";
+import { waitsText } from "../wait-text.js";
 import { stepsFor } from "./repair.js";
 import { checkNotHalfReplaced } from "./replacement.js";
 
@@ -101,7 +102,7 @@ test("a lost voter stays while its successor is not live", () => {
   world.lose = () => false;
   world.run(1_000);
   assert.ok(followers(world).includes(lost));
-  assert.match(world.lastPlan?.shards[0]?.waiting ?? "", /the new replica \d+ is down or has not caught up/);
+  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /the new replica \d+ is down or has not caught up/);
   settled(world);
 });
 

@@ -14,6 +14,7 @@ import { OpError } from "../../../shared/errors.js";
 import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
+import type { Wait } from "../waits.js";
 import { whyNoSuccessor } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
@@ -27,7 +28,7 @@ export function stepToTake(
   facts: ShardFacts,
   operation: Operation,
   current: OperationStep,
-): OperationStep | { readonly waiting: string } {
+): OperationStep | { readonly wait: Wait } {
   if (current.kind !== "promote" && current.kind !== "remove") return current;
   const memberOf = (kind: StepKind) => facts.members.find((m) => m.replicaId === targetOf(operation, kind)?.replicaId);
   const stepOf = (kind: StepKind) => operation.steps.find((step) => step.kind === kind);
@@ -36,14 +37,14 @@ export function stepToTake(
   const promotion = newcomer.role === "nonVoting" ? stepOf("promote") : undefined;
   // Before the promotion even a lost voter stays: it may return, and is then worth more than a failed successor.
   if (!newcomer.live && (promotion !== undefined || old.live)) {
-    return { waiting: `the new replica ${newcomer.replicaId} is down or has not caught up` };
+    return { wait: { kind: "newcomerBehind", replicaId: newcomer.replicaId } };
   }
   const early = whyNoSuccessor(newcomer, old);
-  if (early !== undefined) return { waiting: early };
+  if (early !== undefined) return { wait: early };
   if (promotion === undefined) return current;
   if (!promotionRaisesQuorum(facts)) return promotion;
   const gone = isGone(ctx, facts, old);
-  if (gone === undefined) return { waiting: `checking whether replica ${old.replicaId} on ${old.hostId} still runs` };
+  if (gone === undefined) return { wait: { kind: "oldVoterUnheard", replicaId: old.replicaId, hostId: old.hostId } };
   return gone ? (stepOf("remove") ?? current) : promotion;
 }
 

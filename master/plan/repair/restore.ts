@@ -17,6 +17,7 @@ import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
 import { hostsHolding, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
+import { waitsText } from "../wait-text.js";
 import { finish, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
@@ -73,7 +74,8 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
   const roomy = placeReplica(ctx, request);
   const placement = "place" in roomy ? roomy : placeReplica(ctx, { ...request, mark: "none" });
-  if (!("place" in placement)) throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${placement.reason}`);
+  if (!("place" in placement))
+    throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${waitsText(placement.waits)}`);
   const dataSetId =
     hostId && !taken.has(hostId) && ctx.current.has(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
   if (hostId && dataSetId === undefined) {
@@ -120,18 +122,18 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "the shard was recovered in another way";
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
   const info = ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
     return acting(finish(ctx, operation, "failed", `${PHRASES.copyGivenUp}${lost}; restore again`), doing);
-  if (!ctx.current.has(hostId)) return waiting(doing, `host ${hostId} is silent`);
-  if (info !== undefined) return waiting(doing, "until it leads");
+  if (!ctx.current.has(hostId)) return waiting(doing, { kind: "targetSilent", hostId });
+  if (info !== undefined) return waiting(doing, { kind: "firstElection" });
   const loss = lossOf(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
   }
-  if (loss.allLost === undefined) return waiting(doing, loss.text);
+  if (loss.allLost === undefined) return waiting(doing, { kind: "lossUnproven", evidence: loss.text });
   if ((ctx.view.image.report(hostId)?.controlLevel ?? 0) < RESTORE_CONTROL_LEVEL) {
     return acting(finish(ctx, operation, "failed", `${hostId} runs a version that cannot restore`), doing);
   }

@@ -10,10 +10,14 @@ import type { Operation, ReplicaPlace, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
+import { waitsText } from "../wait-text.js";
+import type { InitialMember, InitialState, Wait } from "../waits.js";
 import { advance, finish, requestTo, retryDelayMs, stepRequestId } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 
-type Readiness = "running" | "askable" | "waiting" | "unable";
+type Readiness =
+  | { readonly ready: "running" }
+  | { readonly ready: "askable" | "waiting" | "unable"; readonly state: InitialState };
 
 export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): Outcome {
   const leader = ctx.current.leaderOf(shard.shardId);
@@ -23,18 +27,23 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
   // These replicas run, but cannot reach the others to elect a leader.
   const apart = all
     .filter((m) => m.ready === "running" && ctx.whyIsolated(m.place.hostId) !== "")
-    .map((m) => ({ ...m, why: ctx.whyIsolated(m.place.hostId) }));
-  const texts = [...missing, ...apart].map((m) => `replica ${m.place.replicaId} on ${m.place.hostId}: ${m.why}`);
+    .map(({ place }) => ({ place, state: { kind: "isolated", evidence: ctx.whyIsolated(place.hostId) } as const }));
+  const members = [...missing, ...apart].map(
+    ({ place: { replicaId, hostId }, state }): InitialMember => ({ replicaId, hostId, state }),
+  );
+  const waits: Wait[] = members.length === 0 ? [] : [{ kind: "initialMembers", members, isHopeless: false }];
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
-    const note = missing.length === 0 ? "all initial members run" : `started; to be replaced: ${texts.join("; ")}`;
+    const note = missing.length === 0 ? "all initial members run" : `started; to be replaced: ${waitsText(waits)}`;
     return acting(finish(ctx, operation, "done", note), doing);
   }
   const askable = missing.filter((m) => m.ready === "askable");
-  if (askable.length === 0)
-    return waiting(doing, hopeless(shard, missing.length + apart.length, texts) ?? texts.join("; "));
+  if (askable.length === 0) {
+    if (isHopeless(shard, members.length)) return waiting(doing, { kind: "initialMembers", members, isHopeless: true });
+    return waiting(doing, ...waits);
+  }
   const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
   if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
-    const note = `not all are running yet (${texts.join("; ")}), trying again`;
+    const note = `not all are running yet (${waitsText(waits)}), trying again`;
     return acting(advance(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }), doing);
   }
   const actions: PlannedAction[] = [];
@@ -50,8 +59,8 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
     if (request !== undefined) actions.push(request);
   }
   const refusals = askable.map((m) => ctx.view.refusals.get(stepRequestId(operation, m.place.replicaId)));
-  const saidNo = refusals.filter((r) => r !== undefined).map((r) => `${r.hostId} answered ${r.code}: ${r.detail}`);
-  return { actions, doing, waiting: [...saidNo, ...texts].join("; ") };
+  const saidNo = refusals.filter((r) => r !== undefined).map((result): Wait => ({ kind: "refused", result }));
+  return { actions, doing, waiting: [...saidNo, ...waits] };
 }
 
 function createAction(shard: ShardRecord, place: ReplicaPlace): HostAction {
@@ -65,34 +74,36 @@ function readiness(
   shard: ShardRecord,
   place: ReplicaPlace,
   leader: LeaderClaim | undefined,
-): { readonly ready: Readiness; readonly why: string } {
+): Readiness {
   const record = ctx.view.db.hosts.get(place.hostId);
   const host = ctx.host(place.hostId);
   const m = shard.confirmed;
-  if (m !== undefined && !m.voters.has(place.replicaId)) return { ready: "running", why: "no longer a member" };
-  if (record === undefined || record.removed) return { ready: "unable", why: "the host was removed" };
-  if (record.dataSetId !== place.dataSetId) return { ready: "unable", why: "the host lost its data set" };
-  if (host?.liveness === "down") return { ready: "unable", why: "the host is Down" };
-  if (host?.state === "Refused") return { ready: "unable", why: "the host cannot use its directory" };
-  if (!ctx.current.has(place.hostId)) return { ready: "waiting", why: `the host is ${host?.state ?? "Unknown"}` };
+  if (m !== undefined && !m.voters.has(place.replicaId)) return { ready: "running" };
+  if (record === undefined || record.removed) return { ready: "unable", state: { kind: "hostRemoved" } };
+  if (record.dataSetId !== place.dataSetId) return { ready: "unable", state: { kind: "dataSetLost" } };
+  if (host?.liveness === "down") return { ready: "unable", state: { kind: "hostDown" } };
+  if (host?.state === "Refused") return { ready: "unable", state: { kind: "hostRefused" } };
+  if (!ctx.current.has(place.hostId))
+    return { ready: "waiting", state: { kind: "hostSilent", state: host?.state ?? "Unknown" } };
   const info = ctx.view.image.replicaOn(place.hostId, shard.shardId, place.replicaId);
   if (info !== undefined) {
-    return info.fault === "" ? { ready: "running", why: "" } : { ready: "unable", why: info.fault };
+    return info.fault === ""
+      ? { ready: "running" }
+      : { ready: "unable", state: { kind: "faulty", evidence: info.fault } };
   }
   const stored = ctx.view.image.dataOn(place.hostId, shard.shardId);
-  if (stored === undefined) return { ready: "waiting", why: "the host has not listed its data yet" };
-  if (stored.includes(place.replicaId)) return { ready: "waiting", why: "restarting where its data is" };
+  if (stored === undefined) return { ready: "waiting", state: { kind: "unlisted" } };
+  if (stored.includes(place.replicaId)) return { ready: "waiting", state: { kind: "restarting" } };
   const match = leader?.info.progress.find((p) => p.replicaId === place.replicaId)?.match ?? 0;
   if (match > 0 && ctx.held(`ran.${shard.shardId}.${place.replicaId}`, ctx.view.config.timing.suspectMs)) {
-    return { ready: "unable", why: "it ran before and its data is gone" };
+    return { ready: "unable", state: { kind: "dataGone" } };
   }
-  if (match > 0) return { ready: "waiting", why: "its leader is already in contact with it" };
-  return { ready: "askable", why: "not started yet" };
+  if (match > 0) return { ready: "waiting", state: { kind: "inContact" } };
+  return { ready: "askable", state: { kind: "notStarted" } };
 }
 
-/** The explanation if a majority of the initial members cannot start. Such a shard is never repaired automatically. */
-function hopeless(shard: ShardRecord, missing: number, texts: readonly string[]): string | undefined {
+/** True if a majority of the initial members cannot start. Such a shard is never repaired automatically. */
+function isHopeless(shard: ShardRecord, missing: number): boolean {
   const quorum = Math.floor(shard.bootstrap.length / 2) + 1;
-  if (shard.confirmed !== undefined || shard.bootstrap.length - missing >= quorum) return undefined;
-  return `cannot start yet (${texts.join("; ")}); if these hosts are lost, delete the shard and create it again`;
+  return shard.confirmed === undefined && shard.bootstrap.length - missing < quorum;
 }

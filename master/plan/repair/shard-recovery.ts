@@ -26,12 +26,14 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "another survivor was chosen by hand";
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
-  if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, "until it leads");
+  if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, { kind: "firstElection" });
   const loss = lossOf(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
-    return loss.over ? acting(finish(ctx, operation, "canceled", loss.text), doing) : waiting(doing, loss.text);
+    return loss.over
+      ? acting(finish(ctx, operation, "canceled", loss.text), doing)
+      : waiting(doing, { kind: "lossUnproven", evidence: loss.text });
   }
   return order({ ctx, facts, operation, doing }, survivor, loss);
 }

@@ -8,12 +8,12 @@
  * - It is removed only after its successor has applied the entry at which its trouble began.
  * - It is restarted only while the other members are a quorum without it.
  */
-import { durationText } from "../../../shared/codec/duration.js";
 import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
 import { type MemberFacts, type ShardFacts, standsStill } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
+import { NO_WAITS, type Wait } from "../waits.js";
 
 /** The shard's leader answers no client, and would not apply a membership change. */
 export function isLeaderStill({ leader }: ShardFacts): boolean {
@@ -27,39 +27,40 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
   );
 }
 
-/** When a member with a trouble has to leave; "" if there is none, or it is leaving already. */
-export function graceText(ctx: PlanContext, facts: ShardFacts | undefined): string {
+/** When a member with a trouble has to leave; empty if there is none, or it is leaving already. */
+export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(({ trouble, leaving }) => trouble && trouble.kind !== "stuck" && !leaving);
-  return isWaitedFor ? `it is replaced if that lasts ${durationText(ctx.view.config.timing.downMs)}` : "";
+  return isWaitedFor ? [{ kind: "troubleGrace", graceMs: ctx.view.config.timing.downMs }] : NO_WAITS;
 }
 
 /** Why the newcomer cannot take the place of the old member yet; undefined = it can. */
-export function whyNoSuccessor(newcomer: MemberFacts, { trouble }: MemberFacts): string | undefined {
+export function whyNoSuccessor(newcomer: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newcomer.applied >= trouble.lastIndex && !standsStill(newcomer))) return undefined;
-  return `the new replica ${newcomer.replicaId} has not applied entry ${trouble.lastIndex} yet`;
+  return { kind: "newcomerNotApplied", replicaId: newcomer.replicaId, index: trouble.lastIndex };
 }
 
 export interface Restart {
   readonly action: PlannedAction | undefined;
   /** What is done in place of a replacement, or what an operator can do. */
-  readonly text: string;
+  readonly wait: Wait;
 }
 
 /** The remedy for a stalled member that no other host can replace. A restart keeps its log and its votes. */
 export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Restart {
   const { replicaId, hostId, trouble, live } = member;
-  const byHand = "add a host, or restart the process of its host";
-  if (trouble?.kind !== "stalled" || !trouble.canRestart) return { action: undefined, text: byHand };
+  const wait = { kind: "stalledRestart", replicaId, hostId } as const;
+  if (trouble?.kind !== "stalled" || !trouble.canRestart)
+    return { action: undefined, wait: { ...wait, state: "impossible" } };
   if (facts.margin < (live ? 1 : 0)) {
-    return { action: undefined, text: `it is not restarted, because the others are not a quorum: ${byHand}` };
+    return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
   // The reports still show a member as live whose restart has only just been requested.
   const keyOf = (id: number): string => `stalled.${facts.shard.shardId}.${id}`;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find((m) => m !== member && ctx.cooling(keyOf(m.replicaId), blindMs));
-  if (other !== undefined) return { action: undefined, text: `it is restarted after replica ${other.replicaId}` };
+  if (other !== undefined) return { action: undefined, wait: { ...wait, state: { after: other.replicaId } } };
   ctx.noteCool(keyOf(replicaId));
   const text = `restarting replica ${replicaId} on ${hostId} instead`;
   const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "stalled" };
-  return { action: repeated(request, { kind: "restart", replicaId }), text };
+  return { action: repeated(request, { kind: "restart", replicaId }), wait: { ...wait, state: "requested" } };
 }

@@ -5,6 +5,7 @@ import { WorldHost } from "../../../test/planner/planner-data-plane.js";
 import { specOf, World } from "../../../test/planner/planner-world.js";
 import type { KeyspaceRecord, ShardSpec } from "../../db/index.js";
 import { PlanContext } from "../context.js";
+import { waitsText } from "../wait-text.js";
 import { type AutoSplit, autoSplit, firstShardCount } from "./auto-shards.js";
 
 const MB = 1_000_000;
@@ -31,8 +32,8 @@ function ask(world: World, change: Partial<KeyspaceRecord> = {}): AutoSplit | un
 
 function waiting(world: World): string {
   const answer = ask(world);
-  assert.ok(answer !== undefined && "waiting" in answer, JSON.stringify(answer));
-  return answer.waiting;
+  assert.ok(answer !== undefined && "kind" in answer, JSON.stringify(answer));
+  return waitsText([answer]);
 }
 
 test("a keyspace begins with one shard for each host that can lead one", () => {

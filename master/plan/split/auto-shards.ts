@@ -19,6 +19,7 @@ import { PlanContext } from "../context.js";
 import { whyUnfit } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
+import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { expectedPauseMs, PAUSE_MS_MAX, weightOf, weightText } from "./pause.js";
 
 /** The weight at which a shard is split. Reports lag by up to a quarter, so that is before it has 64 MiB. */
@@ -30,8 +31,8 @@ const NO_OUTAGE: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing
 export type AutoSplit =
   /** `toward`: the number of shards to which the split is a step. Without it the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
-  /** A split is due and is not made. The text says both, and names the keyspace. */
-  | { readonly waiting: string };
+  /** A split is due and is not made. */
+  | GrowthWait;
 
 interface Part {
   readonly shardId: ShardId;
@@ -46,7 +47,7 @@ interface Wish {
   readonly toward?: number;
   readonly reason: string;
   /** Why this shard is not split; undefined if it may be. */
-  readonly obstacle: string | undefined;
+  readonly obstacle: SplitObstacle | undefined;
 }
 
 /** The number of shards with which a keyspace begins: one for each host that can lead one. */
@@ -63,10 +64,12 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
   const isFull = parts.length >= SHARDS_MAX;
-  const obstacle = isFull ? `a keyspace has at most ${SHARDS_MAX} shards` : (wish.obstacle ?? whyNotNow(ctx));
+  const obstacle: SplitObstacle | undefined = isFull
+    ? { kind: "shardsMax", max: SHARDS_MAX }
+    : (wish.obstacle ?? whyNotNow(ctx));
   const { part, toward, reason } = wish;
   if (obstacle === undefined) return { shardId: part.shardId, ...(toward !== undefined && { toward }), reason };
-  return { waiting: `keyspace ${keyspace.name} is not split although ${reason}: ${obstacle}` };
+  return { kind: "growth", keyspace: keyspace.name, reason, obstacle };
 }
 
 /** The number of shards that `auto` would split for their size, and leaves to an operator because of the pause. */
@@ -75,9 +78,7 @@ export function countOversized(view: PlanView): number {
   return [...view.db.keyspaces.values()]
     .filter((one) => growthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
     .flatMap((keyspace) =>
-      forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(
-        ({ part, obstacle }) => obstacle !== undefined && obstacle === whyTooLong(keyspace, part),
-      ),
+      forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
     ).length;
 }
 
@@ -108,13 +109,13 @@ function densityOf({ weight, slots }: Part): number {
  * Keys spread evenly over the slots, so the median of the other shards tells how much of this one a split would
  * divide.
  */
-function whyNotForSize(part: Part, byDensity: readonly Part[]): string | undefined {
+function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);
   const usual = others[(others.length - 1) >> 1];
   if (usual === undefined || densityOf(usual) * part.slots >= AUTO_SPLIT_BYTES / 2) return undefined;
   const unknown = others.find(({ load }) => load === undefined);
-  if (unknown !== undefined) return `the size of shard ${unknown.shardId} is not known yet`;
-  return "the other shards are far smaller, so it holds a few large objects, which a split does not divide";
+  if (unknown !== undefined) return { kind: "sizeUnknown", shardId: unknown.shardId };
+  return { kind: "fewObjects" };
 }
 
 /** The shards with the most slots, if there are more hosts than shards. */
@@ -126,8 +127,8 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
     const host = ctx.host(hostId);
     return host?.state === "Up" && ctx.nowMs - host.sinceMs >= calmMs;
   });
-  const early = lasting.length > parts.length ? undefined : `a host counts when it has been up for ${calmMs / 1_000} s`;
-  const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : "balancing waits for its window";
+  const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
+  const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
   const reason = `there are ${hosts.length} hosts for ${parts.length} ${parts.length === 1 ? "shard" : "shards"}`;
   // Ranges of equal size differ by one slot.
   const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
@@ -152,30 +153,28 @@ function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
   return preferred.length > 0 ? preferred : able;
 }
 
-function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): string | undefined {
+function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): SplitObstacle | undefined {
   const { shardId, slots, load } = part;
-  if (slots < 2) return `shard ${shardId} has only one slot`;
+  if (slots < 2) return { kind: "oneSlot", shardId };
   const shard = ctx.view.db.shards.get(shardId);
-  const hold = shard === undefined ? "" : ctx.holdOf(shard);
-  if (hold !== "") return `shard ${shardId} is ${hold}`;
-  return load === undefined ? `the size of shard ${shardId} is not known yet` : whyTooLong(keyspace, part);
+  const hold = shard && ctx.holdOf(shard);
+  if (hold !== undefined) return { kind: "held", shardId, hold };
+  return load === undefined ? { kind: "sizeUnknown", shardId } : whyTooLong(keyspace, part);
 }
 
-function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): string | undefined {
+function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
   const pauseMs = expectedPauseMs(load, storageOf(spec.app));
-  if (pauseMs <= PAUSE_MS_MAX) return undefined;
-  const order = `drumline shard split ${shardId} --allow-pause`;
-  return `shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${order}`;
+  return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
 }
 
-function whyNotNow(ctx: PlanContext): string | undefined {
+function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {
   const { db, detector } = ctx.view;
-  if (db.scheduler.paused) return "the scheduler is paused";
-  if (!ctx.mayPlan || detector.mode !== "normal") return ctx.restraints[0] ?? "hosts are missing";
+  if (db.scheduler.paused) return { kind: "paused" };
+  if (!ctx.mayPlan || detector.mode !== "normal") return { kind: "mode", restraint: ctx.restraints[0] };
   for (const { hostId, removed } of ctx.hosts) {
     const state = ctx.host(hostId)?.state ?? "Unknown";
     if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !NO_OUTAGE.has(state))
-      return `host ${hostId} is ${state}`;
+      return { kind: "hostAway", hostId, state };
   }
-  return ctx.repairsOpen > 0 ? "repairs come first" : undefined;
+  return ctx.repairsOpen > 0 ? { kind: "repairs" } : undefined;
 }

@@ -7,6 +7,7 @@ import type { Command } from "../../db/index.js";
 import type { ObservationView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { forecastGrowth, orderHalving, type PlanView, plan } from "../index.js";
+import { waitsText } from "../wait-text.js";
 import { whyNoRoom } from "./room.js";
 
 const MB = 1_000_000;
@@ -72,7 +73,7 @@ class Growing {
     const kinds = actions.map((action) =>
       action.kind === "commit" ? action.command.kind : action.request.action.kind,
     );
-    return kinds.length > 0 ? kinds.join(" ") : notDone.map(({ text }) => text).join("; ");
+    return kinds.length > 0 ? kinds.join(" ") : notDone.map(({ waits }) => waitsText(waits)).join("; ");
   }
 
   get lastNote(): string {
@@ -100,7 +101,10 @@ test("a split waits for what excludes it, and the masters say what that is", () 
     g.load = { diskSizeBytes: 1e12, diskFreeBytes: 1e12 };
     arrange(g);
     const { notDone } = plan(g.seen(), g.world.view().detector.effectiveMs, 1);
-    assert.match(notDone.find(({ text }) => text.startsWith("keyspace main is not split"))?.text ?? "", reason);
+    assert.match(
+      waitsText(notDone.find(({ waits }) => waitsText(waits).startsWith("keyspace main is not split"))?.waits ?? []),
+      reason,
+    );
   }
 });
 

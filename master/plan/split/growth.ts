@@ -5,18 +5,22 @@ import { storageOf } from "../../../shared/types/storage.js";
 import { growthOf, type KeyspaceRecord, openSplits, slotsOf } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { commit } from "../repair/host-requests.js";
-import type { PlannedAction, PlanView, Reason } from "../types.js";
+import type { PlannedAction, PlanView } from "../types.js";
+import { waitText } from "../wait-text.js";
+import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { autoSplit } from "./auto-shards.js";
-import { expectedPauseMs } from "./pause.js";
+import { expectedPauseMs, secondsText } from "./pause.js";
 import {
   keyspaceObstacle,
-  type Obstacle,
+  longPause,
   type OrderedSplit,
   orderSplit,
+  type PlannedSplit,
   pauseObjection,
   planSplit,
+  refusalOf,
+  type SplitRefusal,
   type SplitWish,
-  secondsText,
 } from "./split-order.js";
 
 /** The wait after an aborted split, as a multiple of `retryMs`. It doubles with each further one. */
@@ -32,21 +36,21 @@ interface Share {
 
 export interface GrowthPlan {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly Reason[];
+  readonly waits: readonly GrowthWait[];
 }
 
 export function growKeyspaces(ctx: PlanContext): GrowthPlan {
   const actions: PlannedAction[] = [];
-  const notDone: Reason[] = [];
+  const waits: GrowthWait[] = [];
   const splitting = new Set(openSplits(ctx.view.db).map(({ keyspace }) => keyspace));
   for (const keyspace of ctx.view.db.keyspaces.values()) {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
     if (next === undefined) continue;
-    if ("waiting" in next) notDone.push({ shardId: 0, text: next.waiting });
+    if ("kind" in next) waits.push(next);
     // The next pass knows which hosts this split occupies.
     else if (actions.length === 0) actions.push(commit(next.command.shardId, next.command, next.command.reason));
   }
-  return { actions, notDone };
+  return { actions, waits };
 }
 
 /** The split in progress, or why the next one waits; empty if none is wanted. */
@@ -57,7 +61,7 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
   if (keyspace.growth === undefined) return "";
   const next = nextSplit(contextOf(view), keyspace);
   if (next === undefined) return "";
-  return "waiting" in next ? next.waiting : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
+  return "kind" in next ? waitText(next) : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
 }
 
 /** An operator's split of one shard, in half. Throws what keeps it from beginning. */
@@ -66,7 +70,7 @@ export function orderHalving(view: PlanView, wish: SplitWish): OrderedSplit {
 }
 
 export interface GrowthForecast {
-  readonly obstacle: Obstacle | undefined;
+  readonly obstacle: SplitRefusal | undefined;
   readonly lines: readonly string[];
   /** Why the split needs the consent of an operator. Empty if no consent is needed. */
   readonly against: string;
@@ -76,11 +80,12 @@ export interface GrowthForecast {
 export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;
-  const obstacle = keyspaceObstacle(ctx, keyspace);
+  const found = keyspaceObstacle(ctx, keyspace);
+  const obstacle = found && refusalOf(found);
   if (wanted === "auto") {
     const next = autoSplit(ctx, keyspace);
     const now =
-      next === undefined ? [] : ["waiting" in next ? next.waiting : `shard ${next.shardId} is split: ${next.reason}`];
+      next === undefined ? [] : ["kind" in next ? waitText(next) : `shard ${next.shardId} is split: ${next.reason}`];
     return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
   }
   const [longest] = sharesOf(keyspace, wanted)
@@ -101,39 +106,40 @@ function contextOf(view: PlanView): PlanContext {
   return new PlanContext(view, view.detector.effectiveMs, 0);
 }
 
-function nextSplit(
-  ctx: PlanContext,
-  keyspace: KeyspaceRecord,
-): OrderedSplit | { readonly waiting: string } | undefined {
+function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | GrowthWait | undefined {
   const { wanted, allowsPause, failures, failedAtMs } = growthOf(keyspace);
   const wishes = wanted === "auto" ? autoWishes(ctx, keyspace) : countWishes(keyspace, wanted);
-  if ("waiting" in wishes) return wishes;
+  if ("kind" in wishes) return wishes;
   const [first] = wishes;
   if (first === undefined) return undefined;
-  const waits = (why: string) => ({
-    waiting: `keyspace ${keyspace.name} is not split although ${first.reason}: ${why}`,
+  const waits = (obstacle: SplitObstacle): GrowthWait => ({
+    kind: "growth",
+    keyspace: keyspace.name,
+    reason: first.reason,
+    obstacle,
   });
   const { retryMs, retryMaxMs } = ctx.view.config;
   const sinceMs = ctx.view.wallClockMs - failedAtMs;
   const waitMs = failures === 0 ? 0 : backoffMs(BACKOFF_RETRIES * retryMs, retryMaxMs, failures - 1);
-  if (sinceMs >= 0 && sinceMs < waitMs) {
-    const last = failures === 1 ? "the last split was" : `the last ${failures} splits were`;
-    return waits(`${last} aborted, and the next one waits for ${secondsText(waitMs)} after that`);
-  }
-  let why = "";
+  if (sinceMs >= 0 && sinceMs < waitMs) return waits({ kind: "aborted", failures, waitMs });
+  let why: SplitObstacle | undefined;
   for (const wish of wishes.slice(0, WISHES_MAX)) {
     const planned = planSplit(ctx, wish);
+    if ("kind" in planned) {
+      why ??= planned;
+      continue;
+    }
     const obstacle =
-      "command" in planned ? (planned.warnings[0] ?? (allowsPause ? "" : planned.against)) : planned.text;
-    if ("command" in planned && obstacle === "") return planned;
-    why ||= obstacle.replace(/^warning: /, "");
+      planned.cautions[0] ?? (allowsPause ? undefined : longPause(wish.shardId, planned.expectedPauseMs));
+    if (obstacle === undefined) return planned;
+    why ??= obstacle;
   }
-  return waits(why);
+  return why && waits(why);
 }
 
-function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | { readonly waiting: string } {
+function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | GrowthWait {
   const next = autoSplit(ctx, keyspace);
-  if (next === undefined || "waiting" in next) return next ?? [];
+  if (next === undefined || "kind" in next) return next ?? [];
   return [{ keyspace, ...next }];
 }
 

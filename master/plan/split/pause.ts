@@ -28,3 +28,7 @@ export function weightText(load: ShardLoad | undefined, storage: ObjectStorage):
   const { sizeBytes = 0, items = 0 } = load ?? {};
   return weightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }
+
+export function secondsText(ms: number): string {
+  return `${Math.ceil(ms / 100) / 10} s`;
+}

@@ -27,6 +27,8 @@ import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
+import { waitsText } from "../wait-text.js";
+import type { SplitPreparation, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /** The parts of `pauseMaxMs` for the outbox to become empty, and for non-voting members that are late. */
@@ -71,7 +73,11 @@ export function continueSplit(
     return prepare({ ctx, shard, split, operation, doing }, facts);
   }
   const outcome = handOver(ctx, shard, split, doing);
-  if (operation === undefined || outcome.waiting === "" || !ctx.held(`handOver.${split.splitId}`, split.pauseMaxMs)) {
+  if (
+    operation === undefined ||
+    outcome.waiting.length === 0 ||
+    !ctx.held(`handOver.${split.splitId}`, split.pauseMaxMs)
+  ) {
     return outcome;
   }
   // The orders are repeated without the operation, which would keep the parent from being repaired.
@@ -79,7 +85,7 @@ export function continueSplit(
     ctx,
     operation,
     "done",
-    `shards ${into} have the slots; the masters still wait ${outcome.waiting}`,
+    `shards ${into} have the slots; the masters still wait ${waitsText(outcome.waiting)}`,
   );
   return { ...outcome, actions: [...outcome.actions, ended] };
 }
@@ -95,8 +101,9 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const isSealed = hasReported(ctx, shardId, splitId, "sealed");
   const outcome = isSealed || operation.step > 0 ? createChildren(running) : freeze(running);
   const limitMs = isSealed || operation.step > 0 ? pauseMaxMs : Math.ceil(pauseMaxMs * SEAL_SHARE);
-  const isLate = ctx.held(`split.${splitId}`, limitMs) && outcome.waiting !== "";
-  const why = whyAbort(running, facts, outcome) ?? (isLate ? `waited ${limitMs} ms ${outcome.waiting}` : undefined);
+  const isLate = ctx.held(`split.${splitId}`, limitMs) && outcome.waiting.length > 0;
+  const why =
+    whyAbort(running, facts, outcome) ?? (isLate ? `waited ${limitMs} ms ${waitsText(outcome.waiting)}` : undefined);
   if (why === undefined) return outcome;
   return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
 }
@@ -117,10 +124,8 @@ function whyAbort({ ctx, split }: Running, facts: ShardFacts | undefined, { acti
 function freeze({ ctx, shard, split, doing }: Running): Outcome {
   const { shardId, splitId } = split;
   const request = order(ctx, shard, { kind: "freeze", splitId });
-  const what = hasReported(ctx, shardId, splitId, "draining")
-    ? "for its messages to reach the other shards"
-    : "for the shard to freeze";
-  return asking(ctx, [request], doing, what);
+  const kind = hasReported(ctx, shardId, splitId, "draining") ? "messages" : "freeze";
+  return asking(ctx, [request], doing, { kind: "splitPrepare", awaits: { kind } });
 }
 
 /**
@@ -139,13 +144,13 @@ function createChildren(running: Running): Outcome {
     if (missing.length === 0 || ctx.held(`readers.${split.splitId}`, readersMs)) return publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
-  const what =
+  const awaits: SplitPreparation =
     first === undefined
-      ? `for shard ${leaderless?.shardId} to elect a leader`
-      : `for replica ${first.place.replicaId} of shard ${first.shardId} on ${first.place.hostId}`;
+      ? { kind: "leader", shardId: leaderless?.shardId }
+      : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };
   const note = STEP_TEXTS.createChildren;
   const next = operation.step === 0 ? advance(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
-  return asking(ctx, [...requests, next], doing, what);
+  return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
 }
 
 /** A replica counts from the report that shows it, even if its host falls silent afterwards. */
@@ -203,11 +208,13 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome 
 /** Each child is thawed in its own pass, by `repeatOrder`. */
 function handOver(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
-    return asking(ctx, [retireOrder(ctx, shard, split)], doing, "for the old shard to retire");
+    return asking(ctx, [retireOrder(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
   }
   const isThere = ({ shardId }: SplitChild): boolean => ctx.view.db.shards.get(shardId)?.tombstone === false;
   const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
-  return frozen === undefined ? end(ctx, split, doing) : waiting(doing, `for shard ${frozen.shardId} to thaw`);
+  return frozen === undefined
+    ? end(ctx, split, doing)
+    : waiting(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
 }
 
 /** The thaw is needed even if the shard was never seen frozen: it makes the shard refuse a freeze that is on its way. */
@@ -215,7 +222,7 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome
   const { splitId } = split;
   const doing = `operation ${splitId} split was aborted: thawing the shard`;
   if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
-  return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], doing, "for the shard to thaw");
+  return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], doing, { kind: "splitEnd", awaits: "thaw" });
 }
 
 function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): Outcome {
@@ -233,15 +240,17 @@ function repeatOrder(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim |
   const report = leader?.info.split ?? { splitId: 0, phase: "open" };
   const { splitId, phase } = report;
   const retirement = retirementOf(db, shardId);
-  if (retirement !== undefined) return asking(ctx, [retireOrder(ctx, shard, retirement)], "retiring the shard", "");
+  if (retirement !== undefined) return asking(ctx, [retireOrder(ctx, shard, retirement)], "retiring the shard");
   if (phase === "retired") return adoptSplit(ctx, shard, report);
   const mayThaw =
     phase === "born"
       ? isPublishedChild(db, shardId)
       : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasNeverPublished(ctx, shard, splitId);
-  if (mayThaw) return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], "thawing the shard", "");
-  const next = phase === "born" ? "delete it once its parent runs again" : "its children may have taken commands";
-  return waiting("", `it is frozen by split ${splitId}, which the masters do not know: ${next}`);
+  if (mayThaw) return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
+  return waiting("", {
+    kind: "unknownSplit",
+    state: { kind: phase === "born" ? "frozenChild" : "frozenParent", splitId },
+  });
 }
 
 function isPublishedChild(db: MasterView, shardId: ShardId): boolean {
@@ -276,12 +285,11 @@ function asking(
   ctx: PlanContext,
   wanted: readonly (PlannedAction | undefined)[],
   doing: string,
-  what: string,
+  ...waits: readonly Wait[]
 ): Outcome {
   const actions = wanted.filter((action) => action !== undefined);
   const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
-  const saidNo = refusal === undefined ? [] : [`${refusal.hostId} answered ${refusal.code}: ${refusal.detail}`];
-  return { actions, doing, waiting: [what, ...saidNo].filter((text) => text !== "").join("; ") };
+  return { actions, doing, waiting: refusal === undefined ? waits : [...waits, { kind: "refused", result: refusal }] };
 }
 
 function refusalOf({ view }: PlanContext, action: PlannedAction | undefined) {

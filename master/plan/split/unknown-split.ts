@@ -11,17 +11,23 @@ import type { PlanContext } from "../context.js";
 import { commit } from "../repair/host-requests.js";
 import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import type { PlanView } from "../types.js";
+import { wasSplitText } from "../wait-text.js";
+import type { UnknownSplit } from "../waits.js";
 
 /** For a shard that reports to be retired. */
 export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): Outcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
-  const what = `it was split into shards ${children.map((child) => child.shardId).join(" and ")}`;
-  if (!slotsByShard(db.keyspaces).has(shardId)) return waiting("", `${what}, and belongs to no keyspace`);
+  const ids = children.map((child) => child.shardId);
+  const unknown = (state: UnknownSplit): Outcome => waiting("", { kind: "unknownSplit", state });
+  if (!slotsByShard(db.keyspaces).has(shardId)) return unknown({ kind: "noKeyspace", children: ids });
   const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
-  if (missing !== undefined) return waiting("", `${what}: adopt shard ${missing.shardId} with drumline shard adopt`);
-  if (!ctx.mayPlan) return waiting("", `${what}, which the masters have not recorded yet`);
-  return acting(commit(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, what), "recording its split");
+  if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
+  if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
+  return acting(
+    commit(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, wasSplitText(ids)),
+    "recording its split",
+  );
 }
 
 /** The children are made on the hosts of the parent, and a thaw is in a log before it is applied. */

@@ -1,0 +1,27 @@
+/** The condition of one member of a shard. shard-status.ts derives it. */
+
+export type MemberCondition =
+  /** The member runs, and its leader hears from it. */
+  | "running"
+  /** Its host reports it as running, but no leader confirms it. */
+  | "unconfirmed"
+  /** Its host is alive and has its data, but the replica does not run. */
+  | "stopped"
+  /** Its host is alive and has no data of it. */
+  | "absent"
+  /** The data set of its host was replaced. */
+  | "wiped"
+  /** The directory of its host is an old copy, or is used twice. */
+  | "refused"
+  /** Its host reports a fault that keeps it from running. */
+  | "faulty"
+  /** Its host is silent, but not long enough for the member to be lost. */
+  | "silent"
+  /** Its host is Down, and the shard's leader does not hear from the member either. */
+  | "down"
+  /** An operator removed its host. */
+  | "removed"
+  /** Its host is silent and in maintenance. */
+  | "maintenance"
+  /** Its state differs from the majority's (see quarantine.ts). */
+  | "diverged";

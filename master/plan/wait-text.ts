@@ -1,0 +1,370 @@
+/**
+ * The sentences for the waits of waits.ts. They are for views, events, refusals of admin requests and notes in the history
+ * of an operation. No rule of the planner depends on them.
+ */
+import { durationText, spanText } from "../../shared/codec/duration.js";
+import { copyLeftMs, copyText } from "../../shared/codec/size-text.js";
+import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { tooSmallText } from "./placement/room.js";
+import { PAUSE_MS_MAX, secondsText } from "./split/pause.js";
+import type {
+  BalanceObstacle,
+  GuardObstacle,
+  HostObstacle,
+  HostShortage,
+  InitialState,
+  LeadObstacle,
+  ModuleStep,
+  MoveObstacle,
+  ReliefObstacle,
+  SplitObstacle,
+  SplitPreparation,
+  UnknownSplit,
+  Wait,
+  ZombieDoubt,
+} from "./waits.js";
+
+const NAMED_HOSTS_MAX = 8;
+
+type Texts<T extends { readonly kind: string }> = {
+  readonly [Kind in T["kind"]]: string | ((value: T & { readonly kind: Kind }) => string);
+};
+
+function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value: T) => string {
+  return (value) => {
+    const text = texts[value.kind as T["kind"]];
+    return typeof text === "string" ? text : text(value);
+  };
+}
+
+export function waitsText(waits: readonly Wait[]): string {
+  return waits.map(waitText).join("; ");
+}
+
+const WAITS: Texts<Wait> = {
+  standby: "this master is not the leader",
+  deaf: ({ cause }) =>
+    cause === "link" ? "disconnected from the message bus" : "this master's test messages do not return over the bus",
+  reconnected: "just reconnected to the message bus",
+  warmUp: "new leader, waiting for reports",
+  outage: ({ gone, running }) => outageText(gone, running),
+  braked: "many hosts silent: repairs slowed down",
+  zoneDown: ({ zone, leftMs }) =>
+    `zone ${zone} is down: nothing there is replaced for ${Math.ceil(leftMs / 1_000)} s more`,
+  observeOnly: ({ reason }) => reason,
+  paused: ({ reason }) => `paused: ${reason}`,
+  backlog: ({ count, limit, max, usualMax, leftMs }) => {
+    const lowered = max < usualMax ? `, lowered from ${usualMax} during this outage` : "";
+    const what =
+      limit === "inAll"
+        ? `the limit of copies (${max} at a time${lowered}; scheduler limits --copies)`
+        : `the limit of copies to one host (${max}; scheduler limits --copies-per-host)`;
+    const time =
+      leftMs === undefined
+        ? "the time is estimated once one has ended"
+        : `at the recent pace all are done in about ${roughly(leftMs)}`;
+    return `${count === 1 ? "1 repair waits" : `${count} repairs wait`} for ${what}; ${time}`;
+  },
+  missingShards: ({ keyspace, shortage }) => `keyspace ${keyspace} lacks shards: ${shortageText(shortage)}`,
+  growth: ({ keyspace, reason, obstacle }) =>
+    `keyspace ${keyspace} is not split although ${reason}: ${splitObstacleText(obstacle)}`,
+  relief: ({ hostId, obstacles }) =>
+    `host ${hostId} is short of room, and keeps its replicas: ${reliefText(obstacles)}`,
+  balancing: ({ obstacle }) => balanceText(obstacle),
+  moduleFailed: ({ problem }) => problem,
+
+  held: ({ reason }) => `held by an operator: ${reason}`,
+  quorumGuard: ({ obstacle, blocked }) => {
+    if (blocked === undefined) return guardText(obstacle);
+    return `not ${blocked === "add" ? "adding a replica" : `removing replica ${blocked.remove}`}: ${guardText(obstacle)}`;
+  },
+  recordingMembers: "the masters are recording a change of the members",
+  awaitsRestore: "its data comes from drumline restore: if that has ended, repeat it",
+  quorumLost: "fewer live or restartable voters than a quorum; only an operator may recover it",
+  leaderStill: "nothing is changed while the leader applies no entries",
+  divergedLeader: "a replica whose state differs leads",
+  noLeader: ({ at }) => NO_LEADER[at],
+  leaderReport: ({ hostId }) => `waiting for a report from its leader on ${hostId}`,
+  inconsistent: ({ evidence }) => evidence,
+  memberNotLive: ({ replicaId, hostId, role, condition, match, evidence }) => {
+    const other = condition === "unconfirmed" ? "is running, but no leader can reach it" : condition;
+    const text = condition === "running" ? `lags at index ${match}` : other;
+    const why = evidence === "" ? "" : ` (${evidence})`;
+    return `replica ${replicaId} on ${hostId}: ${role === "witness" ? "witness " : ""}${text}${why}`;
+  },
+  troubleGrace: ({ graceMs }) => `it is replaced if that lasts ${durationText(graceMs)}`,
+  stalledRestart: ({ replicaId, hostId, state }) => {
+    if (typeof state === "object") return `it is restarted after replica ${state.after}`;
+    if (state === "requested") return `restarting replica ${replicaId} on ${hostId} instead`;
+    const byHand = "add a host, or restart the process of its host";
+    return state === "noQuorum" ? `it is not restarted, because the others are not a quorum: ${byHand}` : byHand;
+  },
+  divergedKept: ({ replicaId, hostId }) =>
+    `replica ${replicaId} on ${hostId}, whose state differs, is not stopped: the others are not a quorum`,
+  restartLimit: ({ replicaId, hostId }) => `replica ${replicaId} waits: host ${hostId} is at its limit of restarts`,
+  retryDelay: ({ operationId, reason }) => `trying again later, operation ${operationId} failed: ${reason}`,
+  repairLimit: ({ max }) => `waits: ${max} repairs are in progress`,
+  noHost: ({ rejected }) => {
+    const list = rejected.map(({ obstacle, hosts }) => `${hosts} ${hostObstacleText(obstacle)}`).sort();
+    return `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
+  },
+  betterHost: ({ hostId }) => `waiting for ${hostId}: the others would spread the members worse`,
+  zombieKept: ({ replicaId, hostId, doubt }) =>
+    `replica ${replicaId} on ${hostId} is not a member, but is kept: ${ZOMBIE_DOUBTS[doubt]}`,
+  noNextLeader: ({ reason }) => `${reason}, and no other voter may lead`,
+  transferLimit: ({ reason }) => `${reason}; waiting for other leader transfers`,
+  leaderRequest: ({ replicaId, hostId, obstacle }) =>
+    `moving the leader to replica ${replicaId} on ${hostId}, as requested: ${leadObstacleText(obstacle)}`,
+  moduleStep: ({ step }) => `the planner wants ${moduleStepText(step)}`,
+
+  requestLimit: "the host is at its limit of concurrent requests",
+  copyLoading: "the copy is being restored",
+  firstElection: "until it leads",
+  refused: ({ result }) => `${result.hostId} answered ${result.code}: ${result.detail}`,
+  targetSilent: ({ hostId }) => `host ${hostId} is silent`,
+  targetStart: ({ hostId, awaits }) =>
+    awaits === "list" ? `host ${hostId} has not listed its data yet` : "waiting for its restart",
+  leaderFirst: ({ before }) => `transferring leadership ${before === "copy" ? "before the copy" : "first"}`,
+  copy: ({ match, commit, copy }) =>
+    copy === undefined
+      ? `the copy, ${match} of ${commit} log entries`
+      : `the copy, ${copyText(copy.sentBytes, copy.totalBytes, copyLeftMs(copy))}`,
+  newcomerBehind: ({ replicaId }) => `the new replica ${replicaId} is down or has not caught up`,
+  newcomerNotApplied: ({ replicaId, index }) => `the new replica ${replicaId} has not applied entry ${index} yet`,
+  oldVoterUnheard: ({ replicaId, hostId }) => `checking whether replica ${replicaId} on ${hostId} still runs`,
+  initialMembers: ({ members, isHopeless }) => {
+    const list = members.map((m) => `replica ${m.replicaId} on ${m.hostId}: ${initialText(m.state)}`).join("; ");
+    return isHopeless
+      ? `cannot start yet (${list}); if these hosts are lost, delete the shard and create it again`
+      : list;
+  },
+  lossUnproven: ({ evidence }) => evidence,
+  splitPrepare: ({ awaits }) => preparationText(awaits),
+  splitEnd: ({ awaits }) => {
+    if (typeof awaits === "object") return `for shard ${awaits.child} to thaw`;
+    return awaits === "retire" ? "for the old shard to retire" : "for the shard to thaw";
+  },
+  unknownSplit: ({ state }) => unknownSplitText(state),
+
+  finding: ({ text }) => text,
+};
+
+export const WAIT_KINDS: readonly string[] = Object.keys(WAITS);
+export const waitText = renderer(WAITS);
+
+const NO_LEADER = {
+  creation: "no leader has reported its membership yet",
+  membership: "no leader at the confirmed membership",
+  operation: "no leader has reported the current members",
+  step: "no leader",
+};
+
+const ZOMBIE_DOUBTS: Readonly<Record<ZombieDoubt, string>> = {
+  unconfirmed: "the membership is not confirmed yet",
+  noLeader: "no leader confirms it",
+  leaderUnconfirmed: "its leader's membership is not confirmed yet",
+  memberElsewhere: "the id is a member on another host",
+  newerMembership: "it knows a newer membership",
+};
+
+function outageText(gone: readonly HostId[], running: readonly HostId[]): string {
+  if (gone.length + running.length === 0)
+    return "large outage: the hosts are back, and repairs resume if they keep reporting";
+  const texts = ["large outage: too many hosts silent at once"];
+  if (gone.length > 0) texts.push(`acknowledge or bring them back; waiting for ${namesOf(gone)}`);
+  if (running.length > 0) texts.push(`check NATS, because these answer on their API port: ${namesOf(running)}`);
+  return texts.join("; ");
+}
+
+function namesOf(hostIds: readonly HostId[]): string {
+  const more = hostIds.length > NAMED_HOSTS_MAX ? ` and ${hostIds.length - NAMED_HOSTS_MAX} more` : "";
+  return `${hostIds.slice(0, NAMED_HOSTS_MAX).join(", ")}${more}`;
+}
+
+function roughly(ms: number): string {
+  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
+}
+
+export function shortageText({ placed, voters, waits }: HostShortage): string {
+  return `${placed} of ${voters} voters placed; ${waitsText(waits)}`;
+}
+
+/** Follows a number of hosts. */
+const hostObstacleText = renderer<HostObstacle>({
+  taken: "already hold a replica or its data",
+  notAdmitted: "not admitted",
+  draining: "draining",
+  tooOld: "with a version that is too old",
+  otherDataSet: "with an unregistered data set",
+  notCovered: "other than the one to cover",
+  busy: "at the limit of incoming repairs",
+  filling: "without room beside their incoming copies",
+  clearing: "still hold data that is being removed",
+  state: ({ name }) => (name === "Isolated" ? "unreachable for their peers" : name.toLowerCase()),
+  noRoom: ({ name }) => (name === "disk" ? "without room on the disk" : "without room in the heap"),
+  noApp: ({ name }) => `without app ${name}`,
+  otherRegion: ({ name }) => `outside region ${name}`,
+  filters: ({ name }) => `without ${name}`,
+  noLabel: ({ name }) => `without label ${name}`,
+  sameLabel: ({ name }) => `with a label ${name} that another voter has`,
+});
+
+const guardText = renderer<GuardObstacle>({
+  noLeader: NO_LEADER.membership,
+  noLiveVoter: "no live voter would be left",
+  lastVoter: "the last voter cannot be removed",
+  noQuorum: ({ live, quorum }) => `${live} live voters, quorum is ${quorum}`,
+  notLive: ({ replicaId }) => `replica ${replicaId} is down or has not caught up`,
+  votes: ({ replicaId }) => `replica ${replicaId} already votes`,
+  noQuorumAfter: ({ live, voters, quorum }) => `afterwards ${live} live voters of ${voters}, quorum ${quorum}`,
+});
+
+const initialText = renderer<InitialState>({
+  hostRemoved: "the host was removed",
+  dataSetLost: "the host lost its data set",
+  hostDown: "the host is Down",
+  hostRefused: "the host cannot use its directory",
+  dataGone: "it ran before and its data is gone",
+  unlisted: "the host has not listed its data yet",
+  restarting: "restarting where its data is",
+  inContact: "its leader is already in contact with it",
+  notStarted: "not started yet",
+  hostSilent: ({ state }) => `the host is ${state}`,
+  faulty: ({ evidence }) => evidence,
+  isolated: ({ evidence }) => evidence,
+});
+
+const preparationText = renderer<SplitPreparation>({
+  freeze: "for the shard to freeze",
+  messages: "for its messages to reach the other shards",
+  leader: ({ shardId }) => `for shard ${shardId} to elect a leader`,
+  replica: ({ replicaId, shardId, hostId }) => `for replica ${replicaId} of shard ${shardId} on ${hostId}`,
+});
+
+export function wasSplitText(children: readonly ShardId[]): string {
+  return `it was split into shards ${children.join(" and ")}`;
+}
+
+function frozenText(splitId: number): string {
+  return `it is frozen by split ${splitId}, which the masters do not know`;
+}
+
+const unknownSplitText = renderer<UnknownSplit>({
+  frozenChild: ({ splitId }) => `${frozenText(splitId)}: delete it once its parent runs again`,
+  frozenParent: ({ splitId }) => `${frozenText(splitId)}: its children may have taken commands`,
+  noKeyspace: ({ children }) => `${wasSplitText(children)}, and belongs to no keyspace`,
+  notRecorded: ({ children }) => `${wasSplitText(children)}, which the masters have not recorded yet`,
+  childMissing: ({ children, shardId }) =>
+    `${wasSplitText(children)}: adopt shard ${shardId} with drumline shard adopt`,
+});
+
+const REPAIRS_FIRST = "repairs come first";
+const MOVE_LIMIT = "the limit of concurrent moves is reached";
+const WINDOW = "balancing waits for its window";
+
+const balanceText = renderer<BalanceObstacle>({
+  repairs: `balancing waits: ${REPAIRS_FIRST}`,
+  window: WINDOW,
+  hostsMissing: "balancing waits: hosts are missing",
+  hostAway: ({ hostId, state }) => `balancing waits: host ${hostId} is ${state}`,
+  notCalm: ({ calmMs }) => `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`,
+});
+
+export function reliefText(obstacles: readonly ReliefObstacle[]): string {
+  return obstacles.map(reliefObstacleText).join("; ");
+}
+
+const reliefObstacleText = renderer<ReliefObstacle>({
+  restrained: ({ restraint }) => waitText(restraint),
+  heldBack: ({ by }) =>
+    `a shard stays, because ${by.kind === "held" ? `it is ${waitText(by)}` : `its rule is balance=${by.balance}`}`,
+  window: "moves wait for the setting balanceWindow",
+  repairs: REPAIRS_FIRST,
+  noPlace: "no other host has room for them in an equal spread",
+  unknownShard: "a shard is not known to the masters",
+  movedLately: "a shard was moved a short time ago",
+  notSettled: "a shard is not at full strength, or has only a witness there",
+  moveLimit: MOVE_LIMIT,
+});
+
+export const moveObstacleText = renderer<MoveObstacle>({
+  unsafe: ({ guard }) => waitText(guard),
+  manualWitness: "it is a witness that was added by hand",
+  repairs: REPAIRS_FIRST,
+  justLeft: "a replica has just left this host",
+  lowRoom: "its disk or heap is nearly full, or would be",
+  moveLimit: MOVE_LIMIT,
+  lostVoter: ({ replicaId, hostId }) => `replica ${replicaId} on ${hostId} is lost, and is replaced first`,
+  voterCount: ({ voters, wanted }) => `the shard has ${voters} of ${wanted} voters, and is repaired first`,
+  taken: ({ hostId }) => `${hostId} holds a replica of the shard, or data of a former one`,
+  noSlot: ({ hostId }) => `no placement rule allows it on ${hostId}`,
+  unfit: ({ hostId, obstacle }) => `${hostId} is ${hostObstacleText(obstacle)}`,
+  failed: ({ reason }) => `the last operation failed (${reason})`,
+});
+
+export const leadObstacleText = renderer<LeadObstacle>({
+  notLive: ({ condition, match }) => (condition === "running" ? `it lags at index ${match}` : `it is ${condition}`),
+  trouble: ({ evidence }) => `it is ${evidence}`,
+  slow: ({ evidence }) => `the host is slow (${evidence})`,
+  host: ({ state }) => `the host is ${state.toLowerCase()}`,
+  rule: ({ filters }) => `the shard has the rule leader=${filters}`,
+  diskFull: "the disk of the host is full",
+  noVoter: "the shard has no voter there",
+  chosenLately: "the leader was chosen a short time ago",
+  justLeft: "it has just left this host",
+  transferLimit: "the limit of concurrent transfers is reached",
+});
+
+const moduleStepText = renderer<ModuleStep>({
+  count: ({ wanted, role, members }) => `${wanted} ${role}: the shard has ${members}`,
+  move: ({ hostId, obstacle }) => `a replica on ${hostId}: ${moveObstacleText(obstacle)}`,
+  lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leadObstacleText(obstacle)}`,
+});
+
+export const splitObstacleText = renderer<SplitObstacle>({
+  featureLevel: () => {
+    const level = FEATURES.beginSplit;
+    return `a split needs feature level ${level}: install version ${versionOfLevel(level)} or later on all hosts and masters`;
+  },
+  backup: "a backup is in progress",
+  fewObjects: "the other shards are far smaller, so it holds a few large objects, which a split does not divide",
+  window: WINDOW,
+  paused: "the scheduler is paused",
+  repairs: REPAIRS_FIRST,
+  isCopy: ({ keyspace }) => `keyspace ${keyspace} is a copy from a backup: promote it first`,
+  noObjects: ({ app }) => `app ${app} has no objects, and only shards of objects can be split`,
+  shardsMax: ({ max }) => `a keyspace has at most ${max} shards`,
+  creating: ({ shardId }) => `shard ${shardId} is still being created`,
+  oneSlot: ({ shardId }) => `shard ${shardId} has only one slot`,
+  sizeUnknown: ({ shardId }) => `the size of shard ${shardId} is not known yet`,
+  held: ({ shardId, hold }) => `shard ${shardId} is ${waitText(hold)}`,
+  changing: ({ operationId, shardId }) => `operation ${operationId} is changing shard ${shardId}`,
+  siblingSplit: ({ operationId, shardId }) =>
+    `operation ${operationId} is splitting shard ${shardId} of the same keyspace`,
+  unhealthy: ({ shardId, health, doing, waits }) => {
+    const why = [doing, waitsText(waits)].filter((text) => text !== "").join("; ");
+    return `shard ${shardId} is not healthy: ${why || health}`;
+  },
+  noRoom: ({ shardId, hostId, evidence }) => `shard ${shardId} cannot be split, because host ${hostId} has ${evidence}`,
+  lowRoom: ({ resource, hostId, shardId }) => tooSmallText(resource, hostId, shardId),
+  hostSplitting: ({ hostId, shardId }) => `${hostId} is splitting shard ${shardId}, so both pauses get longer`,
+  longPause: ({ shardId, pauseMs }) => {
+    const what = `a split would pause shard ${shardId} for about ${secondsText(pauseMs)}`;
+    return `${what}, which is more than ${secondsText(PAUSE_MS_MAX)}: accept that with --allow-pause`;
+  },
+  oversized: ({ shardId, pauseMs }) => {
+    const command = `drumline shard split ${shardId} --allow-pause`;
+    return `shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${command}`;
+  },
+  restrained: ({ restraints }) => `the masters are making no changes at the moment: ${waitsText(restraints)}`,
+  mode: ({ restraint }) => (restraint === undefined ? "hosts are missing" : waitText(restraint)),
+  noLeader: ({ keyspace, firstSlot }) =>
+    `the shard of keyspace ${keyspace} that begins at slot ${firstSlot} has no leader`,
+  aborted: ({ failures, waitMs }) => {
+    const last = failures === 1 ? "the last split was" : `the last ${failures} splits were`;
+    return `${last} aborted, and the next one waits for ${secondsText(waitMs)} after that`;
+  },
+  newHost: ({ calmMs }) => `a host counts when it has been up for ${calmMs / 1_000} s`,
+  hostAway: ({ hostId, state }) => `host ${hostId} is ${state}`,
+});

@@ -1,0 +1,199 @@
+/**
+ * Every reason why a shard, an operation or the whole planner waits. docs/internals/masters.md lists what ends each
+ * kind, and wait-text.ts has the sentences. One kind has one exit; its variants are data.
+ *
+ * Rules branch on kinds only. A string in a wait is a name, a stored reason, or evidence that is only shown.
+ */
+import type { HostResult, MemberProgress } from "../../shared/types/control.js";
+import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { Role } from "../../shared/types/membership.js";
+import type { HostState, ModeReason } from "../detect/index.js";
+import type { MemberCondition } from "./member-condition.js";
+import type { ResourceName } from "./placement/resources.js";
+
+type Case<Kind extends string, Data = unknown> = Readonly<{ kind: Kind } & Data>;
+
+interface Replica {
+  readonly replicaId: ReplicaId;
+  readonly hostId: HostId;
+}
+
+export type Wait = PlannerWait | ShardWait | OperationWait | Finding;
+
+/** Shared by everything that waits for nothing, so that a healthy shard allocates no list. */
+export const NO_WAITS: readonly Wait[] = [];
+
+/** Stops or limits all changes. */
+export type Restraint = ModeReason | Case<"observeOnly" | "paused", { reason: string }>;
+
+type PlannerWait =
+  | Restraint
+  /** `max`: the limit that applies now. `usualMax`: the one that is set. */
+  | Case<"backlog", { count: number; limit: "inAll" | "perHost"; max: number; usualMax: number; leftMs?: number }>
+  | Case<"missingShards", { keyspace: string; shortage: HostShortage }>
+  | GrowthWait
+  | Case<"relief", { hostId: HostId; obstacles: readonly ReliefObstacle[] }>
+  | Case<"balancing", { obstacle: BalanceObstacle }>
+  | Case<"moduleFailed", { problem: string }>;
+
+export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
+export type Hold = Case<"held", { reason: string }>;
+/** `blocked`: the operation that is not opened. Undefined for a step of an open one. */
+export type GuardWait = Case<"quorumGuard", { obstacle: GuardObstacle; blocked?: "add" | { remove: ReplicaId } }>;
+
+type ShardWait =
+  | Hold
+  | GuardWait
+  | Case<"recordingMembers" | "awaitsRestore" | "quorumLost" | "leaderStill" | "divergedLeader">
+  | Case<"noLeader", { at: "creation" | "membership" | "operation" | "step" }>
+  | Case<"leaderReport", { hostId: HostId }>
+  | Case<"inconsistent", { evidence: string }>
+  | Case<"memberNotLive", Replica & { role: Role; condition: MemberCondition; match: number; evidence: string }>
+  | Case<"troubleGrace", { graceMs: number }>
+  | Case<"stalledRestart", Replica & { state: "requested" | "impossible" | "noQuorum" | { after: ReplicaId } }>
+  | Case<"divergedKept" | "restartLimit", Replica>
+  | Case<"retryDelay", { operationId: number; reason: string }>
+  | Case<"repairLimit", { max: number }>
+  | Case<"noHost", { rejected: readonly Rejection[] }>
+  | Case<"betterHost", { hostId: HostId }>
+  | Case<"zombieKept", Replica & { doubt: ZombieDoubt }>
+  | Case<"noNextLeader" | "transferLimit", { reason: string }>
+  | Case<"leaderRequest", Replica & { obstacle: LeadObstacle }>
+  | Case<"moduleStep", { step: ModuleStep }>;
+
+type OperationWait =
+  | Case<"requestLimit" | "copyLoading" | "firstElection">
+  | Case<"refused", { result: HostResult }>
+  | Case<"targetSilent", { hostId: HostId }>
+  | Case<"targetStart", { hostId: HostId; awaits: "list" | "restart" }>
+  | Case<"leaderFirst", { before: "copy" | "removal" }>
+  | Case<"copy", { match: number; commit: number; copy: MemberProgress["copy"] }>
+  | Case<"newcomerBehind", { replicaId: ReplicaId }>
+  | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
+  | Case<"oldVoterUnheard", Replica>
+  /** `isHopeless`: a majority of them cannot start. */
+  | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
+  | Case<"lossUnproven", { evidence: string }>
+  | Case<"splitPrepare", { awaits: SplitPreparation }>
+  | Case<"splitEnd", { awaits: "retire" | "thaw" | { child: ShardId } }>
+  | Case<"unknownSplit", { state: UnknownSplit }>;
+
+/** Shown among the waits, but nothing waits for it. `wanted` has the reason of the operation that the next wait delays. */
+type Finding = Case<
+  "finding",
+  { about: "wanted" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
+>;
+
+export function finding(about: Finding["about"], text: string): Wait {
+  return { kind: "finding", about, text };
+}
+
+/** Why a host cannot take a replica. Two obstacles are the same if `kind` and `name` are. */
+export type HostObstacle =
+  | Case<"taken" | "notAdmitted" | "draining" | "tooOld" | "otherDataSet" | "notCovered", { name?: never }>
+  | Case<"busy" | "filling" | "clearing", { name?: never }>
+  | Case<"state", { name: HostState }>
+  | Case<"noRoom", { name: ResourceName }>
+  | Case<"noApp" | "otherRegion" | "filters" | "noLabel" | "sameLabel", { name: string }>;
+
+export interface Rejection {
+  readonly obstacle: HostObstacle;
+  readonly hosts: number;
+}
+
+/** A new shard has places for only some of its voters. */
+export interface HostShortage {
+  readonly placed: number;
+  readonly voters: number;
+  readonly waits: readonly Wait[];
+}
+
+export type GuardObstacle =
+  | Case<"noLeader" | "noLiveVoter" | "lastVoter">
+  | Case<"noQuorum", { live: number; quorum: number }>
+  | Case<"notLive" | "votes", { replicaId: ReplicaId }>
+  | Case<"noQuorumAfter", { live: number; voters: number; quorum: number }>;
+
+export type ZombieDoubt = "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
+
+export type InitialState =
+  | Case<"hostRemoved" | "dataSetLost" | "hostDown" | "hostRefused" | "dataGone">
+  | Case<"unlisted" | "restarting" | "inContact" | "notStarted">
+  | Case<"hostSilent", { state: HostState }>
+  | Case<"faulty" | "isolated", { evidence: string }>;
+
+export interface InitialMember extends Replica {
+  readonly state: InitialState;
+}
+
+export type SplitPreparation =
+  | Case<"freeze" | "messages">
+  | Case<"leader", { shardId: ShardId | undefined }>
+  | Case<"replica", Replica & { shardId: ShardId }>;
+
+export type UnknownSplit =
+  | Case<"frozenChild" | "frozenParent", { splitId: number }>
+  | Case<"noKeyspace" | "notRecorded", { children: readonly ShardId[] }>
+  | Case<"childMissing", { children: readonly ShardId[]; shardId: ShardId }>;
+
+/** Why balancing leaves a shard alone. */
+export type HeldBack = Hold | Case<"balanceRule", { balance: "off" | "planner" }>;
+
+export type BalanceObstacle =
+  | Case<"repairs" | "window" | "hostsMissing">
+  | Case<"hostAway", { hostId: HostId; state: HostState }>
+  | Case<"notCalm", { calmMs: number }>;
+
+export type ReliefObstacle =
+  | Case<"restrained", { restraint: Restraint }>
+  | Case<"heldBack", { by: HeldBack }>
+  | Case<"window" | "repairs" | "noPlace" | "unknownShard" | "movedLately" | "notSettled" | "moveLimit">;
+
+/** Why an operator or the planner module cannot move a replica to a host. */
+export type MoveObstacle =
+  | Case<"unsafe", { guard: GuardWait }>
+  | Case<"manualWitness" | "repairs" | "justLeft" | "lowRoom" | "moveLimit">
+  | Case<"lostVoter", Replica>
+  | Case<"voterCount", { voters: number; wanted: number }>
+  | Case<"taken" | "noSlot", { hostId: HostId }>
+  | Case<"unfit", { hostId: HostId; obstacle: HostObstacle }>
+  | Case<"failed", { reason: string }>;
+
+/** How an operator, or the host itself, takes a host out of use. */
+export type Shedding = "removed" | "draining" | "in maintenance" | "stopping";
+
+/** Why an operator or the planner module cannot make a member the leader. */
+export type LeadObstacle =
+  | Case<"notLive", { condition: MemberCondition; match: number }>
+  | Case<"trouble" | "slow", { evidence: string }>
+  | Case<"host", { state: Shedding | HostState }>
+  | Case<"rule", { filters: string }>
+  | Case<"diskFull" | "noVoter" | "chosenLately" | "justLeft" | "transferLimit">;
+
+/** A step towards a placement of the planner module that is not taken. */
+export type ModuleStep =
+  | Case<"count", { role: string; wanted: number; members: number }>
+  | Case<"move", { hostId: HostId; obstacle: MoveObstacle }>
+  | Case<"lead", { hostId: HostId; obstacle: LeadObstacle }>;
+
+/** Why a split does not begin. */
+export type SplitObstacle =
+  | Case<"featureLevel" | "backup" | "fewObjects" | "window" | "paused" | "repairs">
+  | Case<"isCopy", { keyspace: string }>
+  | Case<"noObjects", { app: string }>
+  | Case<"shardsMax", { max: number }>
+  | Case<"creating" | "oneSlot" | "sizeUnknown", { shardId: ShardId }>
+  | Case<"held", { shardId: ShardId; hold: Hold }>
+  | Case<"changing" | "siblingSplit", { shardId: ShardId; operationId: number }>
+  | Case<"unhealthy", { shardId: ShardId; health: string; doing: string; waits: readonly Wait[] }>
+  | Case<"noRoom", { shardId: ShardId; hostId: HostId; evidence: string }>
+  | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: ResourceName }>
+  | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
+  /** The pause needs consent: that of `--allow-pause` on the same request, or a split by hand under `auto`. */
+  | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
+  | Case<"restrained", { restraints: readonly Restraint[] }>
+  | Case<"mode", { restraint: Restraint | undefined }>
+  | Case<"noLeader", { keyspace: string; firstSlot: number }>
+  | Case<"aborted", { failures: number; waitMs: number }>
+  | Case<"newHost", { calmMs: number }>
+  | Case<"hostAway", { hostId: HostId; state: HostState }>;
