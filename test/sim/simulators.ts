@@ -1,6 +1,6 @@
 /**
- * `npm run sim -- [core|hosts|objects|system|system-splits] …`: the command line of all simulators. The first word chooses one; without it,
- * `core` runs.
+ * `npm run sim -- [core|hosts|objects|system|system-splits|system-lasting] …`: the command line of all simulators.
+ * The first word chooses one; without it, `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   core: () => import("./main.js"),
@@ -8,6 +8,7 @@ const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   objects: () => import("../hosts/objects-main.js"),
   system: () => import("../system-sim/main.js"),
   "system-splits": () => import("../system-sim/splits-main.js"),
+  "system-lasting": () => import("../system-sim/lasting-main.js"),
 };
 
 const chosen = SIMULATORS[process.argv[2] ?? ""];

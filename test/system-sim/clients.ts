@@ -10,6 +10,8 @@ import { History, type Operation, VALUE_END } from "../hosts/history.js";
 import type { Ledger } from "./ledger.js";
 import type { SimSystem } from "./system.js";
 
+const FILLER_BYTES = 100_000;
+
 interface Open {
   readonly number: number;
   readonly next: () => void;
@@ -38,6 +40,15 @@ export class Clients {
     if (this.#served.has(shardId)) return;
     this.#served.add(shardId);
     this.#pause(shardId);
+  }
+
+  /** Gives some of the shards real data, so that a thin line delays their copies. Must be called before any fault. */
+  async fill(shardIds: readonly ShardId[]): Promise<void> {
+    const { cluster, world } = this.#system;
+    for (const shardId of shardIds.filter(() => world.random.next() < 0.5)) {
+      const leader = this.#ledger.leaderOf(shardId);
+      if (leader !== undefined) await cluster.put(leader, "filler", "f".repeat(FILLER_BYTES), shardId);
+    }
   }
 
   /** The shard was deleted, so its client stops. */
@@ -114,12 +125,12 @@ export class Clients {
     });
   }
 
-  /** Everything impossible in the history of a shard, checked after the faults have ended. */
-  async problemsOf(shardId: ShardId): Promise<string[]> {
+  /** Everything impossible in the history of a shard, checked after the faults have ended, or beside `faulty` hosts. */
+  async problemsOf(shardId: ShardId, faulty: Pick<ReadonlySet<number>, "has"> = new Set()): Promise<string[]> {
     for (let attempt = 0; attempt < 20; attempt++) {
       for (const hostId of this.#ledger.newest(shardId)?.voters.values() ?? []) {
         const host = this.#system.host(hostId);
-        if (host === undefined) continue;
+        if (host === undefined || faulty.has(this.#system.numberOf(hostId))) continue;
         const request = host.readIndex(shardId, { timeoutMs: 50 * this.#system.options.rttMs });
         await this.#system.world.until(request.completed);
         const content = (await request.completed).code === "completed" ? contentOf(host, request) : undefined;

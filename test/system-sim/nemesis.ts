@@ -78,6 +78,13 @@ export class Nemesis {
 
   /** Ends all faults and restarts every machine except the one that is gone for good. */
   async stop(): Promise<void> {
+    this.end();
+    await this.#orders.calm();
+    if (this.gone !== undefined) await this.#orders.acknowledge(this.gone);
+  }
+
+  /** Like `stop`, but no operator acts, and the machines in `dead` are not restarted either. */
+  end(dead: ReadonlySet<number> = new Set()): void {
     this.#running = false;
     this.#generation += 1;
     this.#killAt = undefined;
@@ -88,14 +95,12 @@ export class Nemesis {
     system.broker.setFaults(CALM_BUS);
     if (system.brokerDownSince !== undefined) this.#brokerUp();
     for (const { number } of system.cluster.machines) {
-      this.#relink(number);
+      system.relink(number);
       system.isolatedSince.delete(number);
       system.slowUntilMs.delete(number);
       system.cluster.machine(number).sickness.cure();
-      if (number !== this.gone) system.start(number);
+      if (number !== this.gone && !dead.has(number)) system.start(number);
     }
-    await this.#orders.calm();
-    if (this.gone !== undefined) await this.#orders.acknowledge(this.gone);
   }
 
   /** Called by the loop of a master after each step; may kill the master there. */
@@ -138,7 +143,7 @@ export class Nemesis {
       case "rack":
         return this.#rack(host);
       case "stall":
-        return this.#stall(host, forMs);
+        return system.freeze(host, forMs);
       case "isolate":
         return this.#isolate(host, forMs);
       case "split":
@@ -177,7 +182,7 @@ export class Nemesis {
         return this.#crash(master, forMs);
       case "stallLeader": {
         const leader = system.leader();
-        return leader !== undefined && this.#stall(leader.number, this.#time(5, 100));
+        return leader !== undefined && system.freeze(leader.number, this.#time(5, 100));
       }
       case "isolateMaster":
         return this.#isolate(master, forMs);
@@ -227,18 +232,6 @@ export class Nemesis {
     const forMs = this.#system.timing.downMs * (0.5 + 2 * this.#system.world.random.next());
     for (const { number } of this.#system.hostMachines)
       if (this.#system.zoneOf(number) === zone) this.#crash(number, forMs);
-    return true;
-  }
-
-  #stall(number: number, forMs: number): boolean {
-    const system = this.#system;
-    if (!system.isUp(number) || system.deadSince.has(number)) return false;
-    const sinceMs = system.world.nowMs;
-    system.cluster.machine(number).stall(forMs);
-    system.deadSince.set(number, sinceMs);
-    this.#always(forMs, () => {
-      if (system.deadSince.get(number) === sinceMs && system.isUp(number)) system.deadSince.delete(number);
-    });
     return true;
   }
 
@@ -377,19 +370,10 @@ export class Nemesis {
 
   #unlink(number: number, forMs: number): boolean {
     const system = this.#system;
-    const name = system.busNameOf(number);
-    if (name === undefined || system.unlinkedSince.has(number)) return false;
-    const late = system.world.random.next() < 0.5;
-    system.broker.cut(name, late ? { noticedAfterMs: forMs / 2 } : {});
-    system.unlinkedSince.set(number, system.world.nowMs);
-    this.#after(forMs, () => this.#relink(number));
+    if (!system.isUp(number) || system.unlinkedSince.has(number)) return false;
+    system.unlink(number, system.world.random.next() < 0.5 ? { noticedAfterMs: forMs / 2 } : {});
+    this.#after(forMs, () => system.relink(number));
     return true;
-  }
-
-  #relink(number: number): void {
-    const name = this.#system.busNameOf(number);
-    if (name !== undefined && this.#system.unlinkedSince.has(number)) this.#system.broker.heal(name);
-    this.#system.unlinkedSince.delete(number);
   }
 
   #badBus(forMs: number): boolean {
@@ -429,12 +413,8 @@ export class Nemesis {
   /** Calls later, unless all faults have ended by then. */
   #after(ms: number, call: () => void): void {
     const generation = this.#generation;
-    this.#always(ms, () => {
+    this.#system.cluster.env.timers.after(ms, () => {
       if (this.#running && generation === this.#generation) call();
     });
-  }
-
-  #always(ms: number, call: () => void): void {
-    this.#system.cluster.env.timers.after(ms, call);
   }
 }

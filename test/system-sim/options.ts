@@ -78,6 +78,8 @@ export interface SystemOptions {
   readonly sizes?: SizeOptions;
   /** There is also a keyspace of objects with this storage, and its shards are split. */
   readonly keyspace?: ObjectStorage;
+  /** After the phase with faults, some machines keep a fault for good, and no operator acts (lasting.ts). */
+  readonly isLasting?: boolean;
 }
 
 export interface SizeOptions {

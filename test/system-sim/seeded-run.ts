@@ -1,7 +1,7 @@
 /**
  * One seeded run of the whole system: clients, operator requests and faults for a number of events, then a phase
  * without faults, then the final checks. The invariants in invariants/ must hold at every moment, and the conditions in
- * calm.ts at the end.
+ * calm.ts at the end. With `isLasting` some faults never end, and the condition in lasting.ts takes their place.
  */
 import type { HostListeners } from "../../nodehost/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -19,6 +19,8 @@ import {
 import { Clients } from "./clients.js";
 import { allInvariants, type Invariant, type Sight } from "./invariants/index.js";
 import { OBJECTS_APP, SimKeyspace } from "./keyspace.js";
+import { deadlineMs, isPromised, whyNotAtStrength, whyNotBegun } from "./lasting.js";
+import { drawLasting, type Lasting, LastingFaults } from "./lasting-faults.js";
 import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
 import { drawOptions, type Fault, type SystemOptions } from "./options.js";
@@ -44,8 +46,20 @@ export interface SystemResult {
   /** Number of splits that were published, and of those that were aborted. */
   readonly splits: number;
   readonly abortedSplits: number;
+  /** Only with `isLasting`. */
+  readonly lasting: LastingResult | undefined;
   /** The last events, oldest first. */
   readonly log: readonly string[];
+}
+
+export interface LastingResult {
+  /** By machine. */
+  readonly faults: ReadonlyMap<number, Lasting>;
+  /** Number of shards that met the conditions of the promise, and of all shards. */
+  readonly promised: number;
+  readonly shards: number;
+  /** Time until the promised shards were at strength, as a multiple of `downAfter`. */
+  readonly took: number;
 }
 
 const LOG_MAX = 400;
@@ -69,6 +83,7 @@ export class SystemRun {
   #requests = 0;
   /** Time at which the last request was sent. */
   #sentMs = 0;
+  #lasting: LastingResult | undefined;
 
   constructor(options: SystemOptions) {
     this.options = options;
@@ -207,6 +222,7 @@ export class SystemRun {
     }, limitMs);
     await this.#until(() => this.keyspace?.create() || whyNotWhole(this), limitMs);
     this.keyspace?.startClients();
+    if (options.isLasting === true && system.sizes === undefined) await this.clients.fill(this.#living());
     await this.#fill(limitMs);
   }
 
@@ -296,6 +312,32 @@ export class SystemRun {
     this.#stopIfBroken();
   }
 
+  /** Ends the faults of a sound core, gives the other machines faults that stay, and checks the promise (V11). */
+  async last(faults = drawLasting(this)): Promise<void> {
+    const { system, clients } = this;
+    const { world, timing, sizes, heaps } = system;
+    this.#lasting = { faults, promised: 0, shards: 0, took: 0 };
+    this.nemesis.end(new Set([...faults].flatMap(([number, { kind }]) => (kind === "dead" ? number : []))));
+    system.planner = async () => [];
+    for (const number of sizes?.shortHosts ?? []) sizes?.free(number, heaps.get(number));
+    const lasting = new LastingFaults(this);
+    for (const [number, fault] of faults) lasting.begin(number, fault);
+    await this.#until(() => whyNotBegun(this, faults), 10 * timing.downMs);
+    const startMs = world.nowMs;
+    // A host that may keep its replicas must also do no harm.
+    await world.run(timing.downMs);
+    await this.#until(() => whyNotAtStrength(this, faults), deadlineMs(this, faults) - timing.downMs);
+    const promised = this.#living().filter((shardId) => isPromised(this, faults, shardId));
+    const took = (world.nowMs - startMs) / timing.downMs;
+    this.#lasting = { faults, promised: promised.length, shards: this.#living().length, took };
+    clients.stop();
+    for (const shardId of promised) {
+      const [problem] = await clients.problemsOf(shardId, faults);
+      if (problem !== undefined) this.fail(`V6: ${problem}`);
+    }
+    this.#stopIfBroken();
+  }
+
   #living(): ShardId[] {
     return (records(this) ?? [])
       .filter(({ tombstone, spec }) => !tombstone && spec.app === "kv")
@@ -327,7 +369,7 @@ export class SystemRun {
       await world.run(timing.reportIntervalMs);
       last = why();
     }
-    if (last !== "") this.fail(`${last}, after ${limitMs} ms of calm`);
+    if (last !== "") this.fail(`${last}, after ${limitMs} ms`);
     this.#stopIfBroken();
   }
 
@@ -339,7 +381,7 @@ export class SystemRun {
     try {
       await this.begin();
       await this.trouble();
-      await this.calm();
+      await (this.options.isLasting === true ? this.last() : this.calm());
     } catch (error) {
       if (!(error instanceof Broken))
         this.fail(error instanceof Error ? (error.stack ?? error.message) : String(error));
@@ -363,6 +405,7 @@ export class SystemRun {
       faults: this.nemesis.counts,
       splits: this.keyspace?.splits ?? 0,
       abortedSplits: this.#aborted().length / 2,
+      lasting: this.#lasting,
       log: this.#log.slice(-LOG_MAX),
     };
   }

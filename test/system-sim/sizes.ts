@@ -158,10 +158,10 @@ export class SimSizes {
   }
 
   /** How long a disk operation takes because it stores an arriving snapshot; 0 for all others. */
-  copyMs(number: number, { kind, path }: SimOperation): number {
+  copyMs(number: number, { kind, path }: SimOperation, factor = 1): number {
     const [, digits] = (kind === "open" && /\/(\d+)-\d+\/[^/]+\.receiving-/.exec(path)) || [];
     if (digits === undefined) return 0;
-    const forMs = this.bytesOf(Number(digits)) / this.#options.copyBytesPerMs;
+    const forMs = (factor * this.bytesOf(Number(digits))) / this.#options.copyBytesPerMs;
     this.#stores[number]?.arrivesUntilMs.set(Number(digits), this.#now() + forMs);
     return forMs;
   }

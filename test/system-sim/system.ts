@@ -88,7 +88,8 @@ export class SimSystem {
       hosts: options.hosts + options.masters,
       rttMs: options.rttMs,
       knobs: { delayMinMs: 0.2, delayMaxMs: slowest },
-      diskLatencyMs: (number, operation) => this.#diskLatencyMs(number) + (this.sizes?.copyMs(number, operation) ?? 0),
+      diskLatencyMs: (number, operation) =>
+        this.#diskLatencyMs(number) + (this.sizes?.copyMs(number, operation, this.copyFactors.get(number)) ?? 0),
       hostOptions: (machine) => this.#hostOptions(machine),
     });
     this.broker = new SimBroker({ env: this.cluster.env, faults: { minDelayMs: 0.2, maxDelayMs: slowest } });
@@ -116,11 +117,15 @@ export class SimSystem {
   readonly wipedMs = new Map<number, number>();
   /** Time until which each machine's disk is slow. */
   readonly slowUntilMs = new Map<number, number>();
+  /** The longest operation of a slow disk, in round trips. Default: 4. */
+  readonly slowRtts = new Map<number, number>();
+  /** Factor by which the arrival of a declared size takes longer on a machine. Default: 1. */
+  readonly copyFactors = new Map<number, number>();
 
   #diskLatencyMs(number: number): number {
     const { random, nowMs } = this.world;
     const slow = (this.slowUntilMs.get(number) ?? 0) > nowMs;
-    return random.next() * (slow ? 4 * this.options.rttMs : 1);
+    return random.next() * (slow ? (this.slowRtts.get(number) ?? 4) * this.options.rttMs : 1);
   }
 
   hostIdOf(number: number): HostId {
@@ -309,6 +314,32 @@ export class SimSystem {
     this.unlinkedSince.delete(number);
     if (!this.deadSince.has(number)) this.deadSince.set(number, this.world.nowMs);
     this.cluster.crash(number);
+  }
+
+  /** Freezes the process of a machine. Returns false if it does not run. */
+  freeze(number: number, forMs: number): boolean {
+    if (!this.isUp(number) || this.deadSince.has(number)) return false;
+    const sinceMs = this.world.nowMs;
+    this.cluster.machine(number).stall(forMs);
+    this.deadSince.set(number, sinceMs);
+    this.cluster.env.timers.after(forMs, () => {
+      if (this.deadSince.get(number) === sinceMs && this.isUp(number)) this.deadSince.delete(number);
+    });
+    return true;
+  }
+
+  /** Cuts the connection between the process of a machine and the broker, if it has one. */
+  unlink(number: number, options: Parameters<SimBroker["cut"]>[1] = {}): void {
+    const name = this.busNameOf(number);
+    if (name === undefined || this.unlinkedSince.has(number)) return;
+    this.broker.cut(name, options);
+    this.unlinkedSince.set(number, this.world.nowMs);
+  }
+
+  relink(number: number): void {
+    const name = this.busNameOf(number);
+    if (name !== undefined && this.unlinkedSince.has(number)) this.broker.heal(name);
+    this.unlinkedSince.delete(number);
   }
 
   /** Erases the disk of a machine whose process is dead. */

@@ -12,13 +12,18 @@ export interface Delays {
 export class SimLine {
   readonly #network: Delays;
   #travelling: (() => void)[] = [];
+  #busyUntilMs = 0;
 
   constructor(network: Delays) {
     this.#network = network;
   }
 
-  after(arrive: () => void): void {
+  /** `transmitMs`: time for which the data occupies a line of limited bandwidth. Later data waits behind it. */
+  after(arrive: () => void, transmitMs = 0): void {
+    const { env } = this.#network;
+    const queuedMs = Math.max(0, this.#busyUntilMs - env.now()) + transmitMs;
+    if (transmitMs > 0) this.#busyUntilMs = env.now() + queuedMs;
     this.#travelling.push(arrive);
-    this.#network.env.timers.after(this.#network.delayMs(), () => this.#travelling.shift()?.());
+    env.timers.after(queuedMs + this.#network.delayMs(), () => this.#travelling.shift()?.());
   }
 }

@@ -108,8 +108,9 @@ export class SimLink {
     const arrive = () => this.#arrive(generation, remote, bytes);
     const copies = this.#network.chance(knobs.duplicateRate) ? 2 : 1;
     if (this.#network.chance(knobs.dropRate)) return;
+    const transmitMs = this.#network.transmitMs(this.#local.address, this.#address, bytes.length);
     for (let i = 0; i < copies; i++) {
-      if (i === 0 && !this.#network.chance(knobs.reorderRate)) this.#line.after(arrive);
+      if (i === 0 && !this.#network.chance(knobs.reorderRate)) this.#line.after(arrive, transmitMs);
       else this.#network.env.timers.after(this.#network.delayMs() + this.#network.delayMs(), arrive);
     }
   }

@@ -15,6 +15,7 @@ const WINDOW_BYTES = 256 * 1024;
 
 export interface PipeNetwork extends Delays {
   reaches(from: string, to: string): boolean;
+  transmitMs(from: string, to: string, bytes: number): number;
 }
 
 export interface PipeOwner {
@@ -57,11 +58,13 @@ export class PipeEnd implements StreamLink, FrameSink {
     if (this.#over || other === undefined) return true;
     this.#side.core.counters.bytesSent += bytes.length;
     this.#underWayBytes += bytes.length;
-    this.#line.after(() => {
+    const [from, to] = [this.#side.address, other.#side.address];
+    const arrive = (): void => {
       if (this.#over && other.#over) return;
-      if (this.#network.reaches(this.#side.address, other.#side.address)) other.#arrive(bytes);
+      if (this.#network.reaches(from, to)) other.#arrive(bytes);
       else this.#break(new OpError("DL_ERR_UNREACHABLE", "the connection broke"));
-    });
+    };
+    this.#line.after(arrive, this.#network.transmitMs(from, to, bytes.length));
     return this.#underWayBytes <= WINDOW_BYTES;
   }
 

@@ -55,6 +55,7 @@ export class SimWorld implements Delays {
   readonly onDelivery: ((from: string, to: string, bytes: Uint8Array) => void) | undefined;
   readonly #bound = new Map<string, SimStation>();
   readonly #blocked = new Map<string, Set<string>>();
+  readonly #bytesPerSecond = new Map<string, number>();
   #nextPort = FIRST_FREE_PORT;
 
   constructor(options: SimNetworkOptions) {
@@ -94,6 +95,17 @@ export class SimWorld implements Delays {
   /** Removes all blocks. */
   heal(): void {
     this.#blocked.clear();
+  }
+
+  /** Limits each connection from or to this address to a bandwidth. Infinity removes the limit. */
+  throttle(address: string, bytesPerSecond: number): void {
+    this.#bytesPerSecond.set(address, bytesPerSecond);
+  }
+
+  /** Time for which this many bytes occupy a connection; 0 unless one of its ends is throttled. */
+  transmitMs(from: string, to: string, bytes: number): number {
+    const rateOf = (address: string): number => this.#bytesPerSecond.get(address) ?? Number.POSITIVE_INFINITY;
+    return (1_000 * bytes) / Math.min(rateOf(from), rateOf(to));
   }
 
   /** False while this direction is blocked. */
