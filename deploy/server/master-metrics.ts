@@ -6,6 +6,7 @@
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { type PlanView, type RoomNotes, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
+import { hostFaults } from "../../master/views/host-notes.js";
 import type { Leading } from "../../master/views/leading.js";
 import { shardFindings } from "../../master/views/shard-views.js";
 import { splitFigures } from "../../master/views/split-figures.js";
@@ -29,7 +30,6 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   const { leading, term } = master.store.leadership();
   const view = master.loop.view();
   const plan = view === undefined ? undefined : master.loop.lastPlan;
-  const { up, away } = hostCounts(view);
   const set = (name: string, help: string, value: number): void => {
     metrics.gauge(`drumline_master_${name}`, help).set(value);
   };
@@ -45,6 +45,8 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
   set("shards_unhealthy", "Shards that are not at strength", plan?.ailingShards ?? 0);
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
+  const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
+  set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
   const found = view && plan && shardFindings({ view, plan });
   set(
     "shards_refusing_writes",
@@ -82,6 +84,16 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   const silent = view === undefined ? [] : master.members().filter(({ reachable }) => !reachable);
   set("masters_away", "Masters that the leader does not hear", silent.length);
   set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
+  updateHostMetrics(set, view);
+}
+
+function updateHostMetrics(set: (name: string, help: string, value: number) => void, view: PlanView | undefined): void {
+  const { up, away } = hostCounts(view);
+  const { failing = 0, badTargets = 0 } = view === undefined ? {} : hostFaults(view);
+  set("hosts_failing", "Hosts that keep crashing, freezing or losing their links, and lose their replicas", failing);
+  const alike = view?.detector.failingAlike?.length ?? 0;
+  set("hosts_failing_alike", "Hosts that keep failing together with many others, so that their replicas stay", alike);
+  set("hosts_bad_targets", "Hosts that are avoided because a copy to them has failed", badTargets);
   const answering = [...(view?.detector.hosts.values() ?? [])].filter(({ inquiry }) => inquiry?.kind === "answered");
   set("hosts_unheard", "Hosts that are silent on NATS, but answer on their API port", answering.length);
   set("hosts_up", "Hosts that are reporting", up);

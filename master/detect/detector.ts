@@ -15,6 +15,7 @@ import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { EffectiveClock } from "./clock.js";
+import { judgeLapses, noteMissed } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
 import { type Attempt, type Contacts, judgeContacts } from "./isolation.js";
 import { MachineTally } from "./machines.js";
@@ -62,6 +63,7 @@ export class FailureDetector {
   #outageLevel: "none" | "brake" | "observe" = "none";
   /** The silent hosts that count in an outage. */
   #awaited: readonly HostId[] = [];
+  #failingAlike: readonly HostId[] = [];
   #downs = 0;
   /** The inquiry of a silent host that has no result yet. */
   #unasked: Inquiry | undefined;
@@ -88,7 +90,7 @@ export class FailureDetector {
       const wasSilent = tracked.silentSinceMs !== undefined;
       newlyLost ||= host.acknowledged && tracked.registered?.acknowledged === false;
       newlyLost ||= host.removed && tracked.registered?.removed === false && wasSilent;
-      if (tracked.registered?.maintenance === true && !host.maintenance) tracked.forgiveFailures();
+      tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
     // An operator declared these hosts as lost. Only the other silent hosts decide whether the outage continues.
@@ -96,6 +98,12 @@ export class FailureDetector {
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
     }
+  }
+
+  /** In place of `setHosts` on a master that does not lead: it must not hold a maintenance against a host later. */
+  setMaintenances(hosts: Iterable<RegisteredHost>): void {
+    for (const { hostId, maintenance } of hosts)
+      this.#hosts.get(hostId)?.setMaintenance(maintenance, this.#clock.nowMs);
   }
 
   /**
@@ -120,7 +128,11 @@ export class FailureDetector {
       host.stranger = why;
     }
     if (verdict !== "accepted") return verdict;
-    host.hear(info, this.#clock.nowMs, this.#clock.gaps, this.#timing);
+    host.hear(info, this.#clock.nowMs, this.#clock.gaps);
+    for (const peer of info.silentPeers) {
+      const target = this.#hosts.get(peer.target);
+      if (target !== undefined) noteMissed(host, target, peer, this.#clock.nowMs);
+    }
     if (this.#leading && !this.#warm) this.#reported.add(info.hostId);
     return verdict;
   }
@@ -201,6 +213,11 @@ export class FailureDetector {
     return this.#clock.gaps;
   }
 
+  /** True while this master is connected to the bus, and its probes return. */
+  get hears(): boolean {
+    return this.#clock.running;
+  }
+
   /** Number of times a host was declared Down. */
   get downs(): number {
     return this.#downs;
@@ -249,13 +266,14 @@ export class FailureDetector {
     const isNew = nowMs - this.#leadSinceMs < this.#timing.warmUpMs;
     const mayRestart = connected && (this.#warm || !isNew) && nowMs >= this.#quietUntilMs;
     const repairFraction = mode === "normal" ? 1 : mode === "braked" ? BRAKE_FRACTION : 0;
-    return { effectiveMs: nowMs, mode, reasons, connected, isNew, mayRestart, mayPlan, repairFraction, hosts };
+    const view = { effectiveMs: nowMs, mode, reasons, connected, isNew, mayRestart, mayPlan, repairFraction, hosts };
+    return this.#failingAlike.length === 0 ? view : { failingAlike: this.#failingAlike, ...view };
   }
 
   #track(hostId: HostId): TrackedHost {
     let host = this.#hosts.get(hostId);
     if (host === undefined) {
-      host = new TrackedHost(hostId, this.#clock.nowMs, this.#clock.gaps);
+      host = new TrackedHost(hostId, this.#timing, this.#clock.nowMs, this.#clock.gaps);
       this.#hosts.set(hostId, host);
     }
     return host;
@@ -296,6 +314,7 @@ export class FailureDetector {
     this.#missed = undefined;
     this.#lookAtContacts();
     const nowMs = this.#clock.nowMs;
+    this.#failingAlike = judgeLapses([...this.#hosts.values()], this.#timing, nowMs);
     let counted = 0;
     let known = 0;
     const outage = new MachineTally();
@@ -374,9 +393,13 @@ export class FailureDetector {
   }
 
   #liveness(host: TrackedHost): Liveness {
-    const liveness = host.liveness(this.#clock.nowMs, this.#timing, () => this.#missedByPeers(host));
-    const held = liveness === "down" && this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
-    return held ? "disconnected" : liveness;
+    const liveness = host.liveness(this.#clock.nowMs, () => this.#missedByPeers(host));
+    return liveness === "down" && this.#isHeld(host) ? "disconnected" : liveness;
+  }
+
+  /** True if the host fails together with its zone or with many others, so that its replicas stay. */
+  #isHeld({ hostId, registered }: TrackedHost): boolean {
+    return this.#zones.holds(registered?.zone ?? "", this.#clock.nowMs) || this.#failingAlike.includes(hostId);
   }
 
   /** True if a leader on a live host does not hear from this one. */
@@ -467,7 +490,7 @@ export class FailureDetector {
     if (host.directoryFault !== "") return "Refused";
     if (stranger) return "Cloned";
     if (host.stopping) return "Stopping";
-    if (host.isFailing(nowMs)) return "Failing";
+    if (host.isAvoided(nowMs) && host.isolation === "") return "Failing";
     if (liveness === "suspect" || nowMs < host.coolUntilMs) return "Suspect";
     if (host.isolation !== "") return "Isolated";
     return nowMs < host.restartedUntilMs ? "Restarted" : "Up";
@@ -481,10 +504,15 @@ export class FailureDetector {
     const { hostId, state, sinceMs, incarnation, dataSetId } = host;
     const fresh = this.#fresh(host);
     const inquiry = fresh || host.registered === undefined ? undefined : (host.inquiry ?? this.#unasked);
-    const own = this.#reason(host, liveness, missedByPeers);
+    const lapses = state === "Failing" ? "" : host.lapseText(this.#clock.nowMs);
+    const present = this.#reason(host, liveness, missedByPeers);
+    const own = lapses === "" || present === "" ? present + lapses : `${present}; it ${lapses}`;
     const reason = inquiry?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
     const reached = !this.#unreached.has(hostId);
-    const evidence = { missedByPeers, reached, reason, inquiry, lines: host.lines };
+    const fails = host.fails(this.#clock.nowMs) && !this.#isHeld(host);
+    const isUnsteady = host.lapses.isUnsteady(this.#clock.nowMs);
+    const crashingSinceMs = host.lapses.crashingSinceMs(this.#clock.nowMs);
+    const evidence = { missedByPeers, reached, reason, inquiry, lines: host.lines, fails, isUnsteady, crashingSinceMs };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
     const unheard = !fresh && this.#isReporting(host);
@@ -524,10 +552,12 @@ export class FailureDetector {
     if (!this.#clock.running) return { mode: "observer", reasons: [{ kind: "deaf", cause: "probes" }] };
     if (this.#clock.nowMs < this.#quietUntilMs) return { mode: "observer", reasons: [{ kind: "reconnected" }] };
     if (!this.#warm) return { mode: "warming", reasons: [{ kind: "warmUp" }] };
-    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageReason()] };
-    const zones = this.#zones.reasons(this.#clock.nowMs);
-    if (this.#outageLevel === "brake") return { mode: "braked", reasons: [{ kind: "braked" }, ...zones] };
-    return { mode: "normal", reasons: zones };
+    const alike: ModeReason[] =
+      this.#failingAlike.length === 0 ? [] : [{ kind: "failingAlike", hostIds: this.#failingAlike }];
+    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageReason(), ...alike] };
+    const holds = [...this.#zones.reasons(this.#clock.nowMs), ...alike];
+    if (this.#outageLevel === "brake") return { mode: "braked", reasons: [{ kind: "braked" }, ...holds] };
+    return { mode: "normal", reasons: holds };
   }
 
   #outageReason(): ModeReason {

@@ -4,8 +4,10 @@
  */
 
 import { backoffMs } from "../../shared/codec/backoff.js";
+import { spanText } from "../../shared/codec/duration.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
+import { Lapses } from "./lapses.js";
 import { type Line, measured } from "./line.js";
 import type { DetectTiming } from "./timing.js";
 import type { HostState, Inquiry, Liveness, RegisteredHost } from "./types.js";
@@ -72,15 +74,28 @@ export class TrackedHost {
   stranger = "";
   /** The fault for which the host itself refuses its directory. */
   directoryFault = "";
-  /** How often in a row it was Down, so that its replicas were replaced. */
+  readonly lapses: Lapses;
+  /** Effective time of its last report. A restarted timeout does not change it. */
+  reportedMs = Number.NEGATIVE_INFINITY;
+  /** Until this time it was absent on purpose, so its peers had a good reason to miss it. */
+  expectedFromMs = Number.NEGATIVE_INFINITY;
+  /** Known on every master, unlike `registered`. */
+  inMaintenance = false;
+  /** When each peer last said that it misses this host. */
+  readonly missedBy = new Map<HostId, number>();
+  readonly #timing: DetectTiming;
+  /** How often in a row it was Down or failing, so that its replicas were replaced. */
   #failures = 0;
+  #failsUntilMs = -1;
   #flaps: number[] = [];
   #sequence = 0;
   /** Nonce of the previous start, and the highest durable log sequence that any start on this data set reported. */
   #earlierNonce = "";
   #durableSequence = 0;
 
-  constructor(hostId: HostId, nowMs: number, gaps: number) {
+  constructor(hostId: HostId, timing: DetectTiming, nowMs: number, gaps: number) {
+    this.#timing = timing;
+    this.lapses = new Lapses(timing);
     this.hostId = hostId;
     this.baseMs = nowMs;
     this.sinceMs = nowMs;
@@ -143,13 +158,15 @@ export class TrackedHost {
   }
 
   /** Stores the data of an accepted report. */
-  hear(info: NodeHostInfo, nowMs: number, gaps: number, timing: DetectTiming): void {
+  hear(info: NodeHostInfo, nowMs: number, gaps: number): void {
+    const timing = this.#timing;
     const returned = this.heard && nowMs - this.baseMs > timing.disconnectedMs;
-    if (returned) this.#flap(nowMs, timing);
+    if (returned) this.#flap(nowMs);
     const restarted =
       this.dataSetId === info.dataSetId &&
       this.incarnation !== undefined &&
       info.incarnation.counter > this.incarnation.counter;
+    this.#noteLapses(restarted, nowMs);
     if (restarted) this.restartedUntilMs = nowMs + timing.suspectMs;
     if (restarted || !this.heard || nowMs - this.baseMs > timing.suspectMs) this.steadySinceMs = nowMs;
     if (restarted) this.isolation = "";
@@ -161,6 +178,7 @@ export class TrackedHost {
     this.dataSetId = info.dataSetId;
     this.#sequence = info.sequence;
     this.baseMs = nowMs;
+    this.reportedMs = nowMs;
     this.gaps = gaps;
     this.heard = true;
     this.downLatched = false;
@@ -175,29 +193,93 @@ export class TrackedHost {
     this.lines = new Map(this.contacts.map((to) => [to.hostId, measured(to, this.lines.get(to.hostId))]));
   }
 
-  /** True if it was Down several times in a row. It is then avoided for longer than after a single silence. */
-  isFailing(nowMs: number): boolean {
+  #noteLapses(restarted: boolean, nowMs: number): void {
+    // Its peers need a moment to connect again.
+    if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
+    else if (!restarted) this.lapses.noteReport(nowMs - this.reportedMs, nowMs);
+    // If this master could not hear for a while, it may have missed the announcement.
+    else if (this.heard && !this.inMaintenance) this.lapses.noteCrash(this.reportedMs, nowMs);
+  }
+
+  /** The peers that have missed it lately. */
+  accusers(nowMs: number): HostId[] {
+    for (const [hostId, atMs] of this.missedBy) if (nowMs - atMs > this.#timing.suspectMs) this.missedBy.delete(hostId);
+    return [...this.missedBy.keys()];
+  }
+
+  /** True while it keeps failing, so that its replicas must leave. */
+  fails(nowMs: number): boolean {
+    return nowMs < this.#failsUntilMs;
+  }
+
+  /** True while it fails, and for a time afterwards that grows with each repetition. */
+  isAvoided(nowMs: number): boolean {
     return this.#failures > 1 && nowMs < this.coolUntilMs;
+  }
+
+  /** Must be called as long as its lapses are too many. */
+  fail(nowMs: number): void {
+    const lastMs = this.lapses.lastMs;
+    if (!this.fails(nowMs)) this.#failures = Math.max(2, this.#failuresWithNext(nowMs - this.coolUntilMs));
+    this.#failFrom(lastMs);
+  }
+
+  #failFrom(atMs: number): void {
+    const { downMs, steadyMs, failCoolMaxMs } = this.#timing;
+    this.#failsUntilMs = Math.max(this.#failsUntilMs, atMs + steadyMs);
+    const pauseMs = Math.min(downMs * 4 ** Math.min(this.#failures - 1, 10), failCoolMaxMs);
+    this.coolUntilMs = Math.max(this.coolUntilMs, this.#failsUntilMs, atMs + pauseMs);
+  }
+
+  #failuresWithNext(wellMs: number): number {
+    return wellMs > this.#timing.failCoolMaxMs ? 1 : this.#failures + 1;
+  }
+
+  /** Its recent crashes and absences; empty if there was at most one. */
+  lapseText(nowMs: number): string {
+    if (!this.fails(nowMs) && !this.lapses.isUnsteady(nowMs)) return "";
+    const { crashes, absences, missedMs } = this.lapses.summary(nowMs);
+    const texts = [
+      crashes === 0 ? "" : `crashed ${timesText(crashes)}`,
+      absences === 0 ? "" : `was missed by its peers ${timesText(absences)}, for ${spanText(missedMs)},`,
+    ];
+    const what = texts.filter((text) => text !== "").join(" and ");
+    return what === "" ? "" : `${what} in the last ${spanText(this.#timing.lapseWindowMs)}`;
   }
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
+    const lapses = this.lapseText(nowMs);
+    if (lapses !== "" && this.fails(nowMs)) return `${lapses}: it gets no leaders, and its replicas are replaced`;
     return `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
   }
 
-  /** Resets the failures. Must be called when a maintenance ends, because the host was probably repaired. */
-  forgiveFailures(): void {
+  /** Its lapses had a cause outside this host. */
+  excuse(nowMs: number): void {
+    this.lapses.excuse(nowMs);
+    if (this.isAvoided(nowMs)) this.coolUntilMs = -1;
     this.#failures = 0;
+    this.#failsUntilMs = -1;
+  }
+
+  /** A maintenance wipes out the failures before it and within it, because the host was probably repaired. */
+  setMaintenance(isOn: boolean, nowMs: number): void {
+    if (isOn === this.inMaintenance) return;
+    this.inMaintenance = isOn;
+    this.excuse(nowMs);
+    this.lapses.forget(nowMs);
+    this.expectedFromMs = nowMs;
     this.coolUntilMs = -1;
   }
 
-  #flap(nowMs: number, timing: DetectTiming): void {
-    const wellMs = this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs);
-    const wasDown = this.state === "Down";
-    if (wasDown) this.#failures = wellMs > timing.failCoolMaxMs ? 1 : this.#failures + 1;
+  #flap(nowMs: number): void {
+    const timing = this.#timing;
+    const wasDown = this.state === "Down" && !this.stopping;
+    if (wasDown && !this.fails(nowMs)) {
+      this.#failures = this.#failuresWithNext(this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs));
+    }
     if (wasDown && this.#failures > 1) {
-      const pauseMs = timing.downMs * 4 ** Math.min(this.#failures - 1, 10);
-      this.coolUntilMs = nowMs + Math.min(pauseMs, timing.failCoolMaxMs);
+      this.#failFrom(nowMs);
       return;
     }
     this.#flaps = [...this.#flaps.filter((at) => nowMs - at <= timing.flapWindowMs), nowMs];
@@ -207,7 +289,8 @@ export class TrackedHost {
   }
 
   /** Depends on the age of the last report. Down also requires evidence from another source (`missed`). */
-  liveness(nowMs: number, timing: DetectTiming, missed: () => boolean): Liveness {
+  liveness(nowMs: number, missed: () => boolean): Liveness {
+    const timing = this.#timing;
     const ageMs = nowMs - this.baseMs;
     if (ageMs > timing.downMs) {
       this.downLatched ||= missed();
@@ -217,6 +300,10 @@ export class TrackedHost {
     if (!this.heard) return "unknown";
     return ageMs > timing.suspectMs ? "suspect" : "up";
   }
+}
+
+function timesText(count: number): string {
+  return count === 1 ? "once" : `${count} times`;
 }
 
 function stale(why: string): Judgement {

@@ -1,7 +1,10 @@
 /**
  * Limits repairs in a large outage. If many hosts are silent at once, this master is probably isolated, or the
  * cause is temporary. If some are silent, only a few repairs run at a time. If half of them are (a third if there are
- * ten or more hosts), masters only observe, until 90 % are back for a while or an operator acknowledges the loss.
+ * ten or more hosts), masters only observe, unless an operator acknowledges the loss.
+ *
+ * Invariant: the hold follows from the present. It ends when fewer have been silent for `downMs`, as a new master would
+ * not hold back then, and sooner if 90 % are back.
  */
 import type { DetectTiming } from "./timing.js";
 
@@ -25,11 +28,20 @@ const MANY_HOSTS = 10;
 const OBSERVE_PART_OF_MANY = 1 / 3;
 const BACK_PART = 0.9;
 
+/** True if `silent` is so large a part of the machines that they probably share a cause. */
+export function isLargePart({ hosts, silent }: OutageCounts): boolean {
+  return (
+    silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY))
+  );
+}
+
 export class OutageGuard {
   readonly #timing: DetectTiming;
   /** Number of hosts when the outage began; undefined = no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
+  /** Last time at which a large part was silent. */
+  #largeAtMs = 0;
 
   constructor(timing: DetectTiming) {
     this.#timing = timing;
@@ -41,8 +53,8 @@ export class OutageGuard {
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
-    const observe =
-      silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY));
+    const observe = isLargePart(counts);
+    if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
       // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
@@ -59,12 +71,9 @@ export class OutageGuard {
   }
 
   #whileObserving(isOver: boolean, nowMs: number): OutageLevel | "ended" {
-    if (!isOver) {
-      this.#backSinceMs = undefined;
-      return "observe";
-    }
-    this.#backSinceMs ??= nowMs;
-    if (nowMs - this.#backSinceMs < this.#timing.outageExitMs) return "observe";
+    const { outageExitMs, downMs } = this.#timing;
+    this.#backSinceMs = isOver ? (this.#backSinceMs ?? nowMs) : undefined;
+    if (nowMs - (this.#backSinceMs ?? nowMs) < outageExitMs && nowMs - this.#largeAtMs < downMs) return "observe";
     this.#hostsBefore = undefined;
     return "ended";
   }

@@ -31,7 +31,7 @@ export interface DetectTiming extends ControlTiming {
   readonly outageWindowMs: number;
   /** If a whole zone becomes silent, its replicas are not replaced for this long: zones usually return. */
   readonly zoneHoldMs: number;
-  /** A large outage ends when 90 % of the hosts have been back for this long. */
+  /** A large outage ends early when 90 % of the hosts have been back for this long. */
   readonly outageExitMs: number;
   /**
    * A host that returns from Disconnected stays Suspect for this long. The time doubles with each repetition within
@@ -40,10 +40,14 @@ export interface DetectTiming extends ControlTiming {
   readonly flapCoolMs: number;
   readonly flapWindowMs: number;
   /**
-   * A host that is Down repeatedly gets no replicas for 4 × `downMs`, then 16 ×, up to this limit. The count is reset
+   * A host that is Down repeatedly, or failing, gets no replicas for 4 × `downMs`, then 16 ×, up to this limit. The count is reset
    * after the host has been healthy for as long.
    */
   readonly failCoolMaxMs: number;
+  /** The crashes and absences of a host within this time decide whether it is failing. */
+  readonly lapseWindowMs: number;
+  /** After this long without a crash or an absence, a host has stopped failing. */
+  readonly steadyMs: number;
   /** Two running hosts either connect within this time or cannot: a connect timeout, a backoff and two reports. */
   readonly reachMs: number;
 }
@@ -62,6 +66,8 @@ export function deriveTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectTimi
     outageExitMs: Math.min(60_000, downMs),
     flapCoolMs: Math.min(30_000, downMs * 0.6),
     flapWindowMs: downMs * 2,
+    lapseWindowMs: downMs * 4,
+    steadyMs: downMs * 2,
     reachMs: Math.max(control.suspectMs, 4_000),
     failCoolMaxMs: Math.min(86_400_000, downMs * 24),
   };

@@ -10,8 +10,8 @@ import type { Line } from "./line.js";
  * long and missed by leaders, so its replicas count as lost. Unknown: no report since this master started to listen.
  * Wiped: reports another data set than the registered one. Stopping, Maintenance, Removed: set by the host or an
  * operator. Refused: its directory is an old copy, or a copy of one in use. Cloned: it reports, and a second process
- * with its identity is refused. Isolated: it reports, but its peers cannot reach it. Failing: it reports again after
- * being Down several times in a row, and gets no replicas for a while.
+ * with its identity is refused. Isolated: it reports, but its peers cannot reach it. Failing: it reports, but has
+ * kept failing lately (failing.ts), and gets no replicas for a while.
  */
 export type HostState =
   | "Unknown"
@@ -57,6 +57,12 @@ export interface HostView {
    * It was silent for longer than the window of an outage, before any large outage began, and has not reported since.
    */
   readonly longSilent: boolean;
+  /** It keeps crashing, freezing or losing its links, whatever its state at this moment. Its replicas must leave. */
+  readonly fails?: boolean;
+  /** It has crashed or was missed more than once lately, but not necessarily so much that it fails. */
+  readonly isUnsteady?: boolean;
+  /** Effective time at which its last series of crashes began; undefined if it had none lately. */
+  readonly crashingSinceMs?: number | undefined;
   /** Undefined while the host is fresh, and if it is not registered. */
   readonly inquiry?: Inquiry | undefined;
   readonly ageMs: number;
@@ -85,6 +91,7 @@ export type ModeReason =
   | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
   /** The hosts that are awaited: `running` answer on their API port, `gone` do not. Both are empty when all are back. */
   | { readonly kind: "outage"; readonly gone: readonly HostId[]; readonly running: readonly HostId[] }
+  | { readonly kind: "failingAlike"; readonly hostIds: readonly HostId[] }
   | { readonly kind: "zoneDown"; readonly zone: string; readonly leftMs: number };
 
 export interface DetectorView {
@@ -103,6 +110,8 @@ export interface DetectorView {
   readonly mayPlan: boolean;
   /** Fraction of the normal number of concurrent repairs, 0 to 1. */
   readonly repairFraction: number;
+  /** Set while so many hosts crash or freeze that they probably share a cause. Their replicas then stay. */
+  readonly failingAlike?: readonly HostId[];
   readonly hosts: ReadonlyMap<HostId, HostView>;
 }
 

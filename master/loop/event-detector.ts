@@ -27,6 +27,7 @@ export class EventDetector {
   readonly #longSilent = new Set<string>();
   readonly #stalled = new Set<ShardId>();
   #mode: Mode | undefined;
+  #isFailingAlike = false;
 
   /** Must be called at the end of a leadership. The next one reports only its own changes. */
   clear(): void {
@@ -35,11 +36,13 @@ export class EventDetector {
     this.#longSilent.clear();
     this.#stalled.clear();
     this.#mode = undefined;
+    this.#isFailingAlike = false;
   }
 
   of(view: PlanView, plan: Plan): Command[] {
     return [
       ...this.#modeNews(view),
+      ...this.#alikeNews(view),
       ...this.#hostNews(view),
       ...this.#losses(view),
       ...this.#shardNews(view, plan),
@@ -57,6 +60,22 @@ export class EventDetector {
     const severity: Severity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
     const text = ended ? "repairs continue as usual" : waitsText(reasons);
     return [{ kind: "appendEvent", severity, event: `mode.${mode}`, subject: "", text, atMs }];
+  }
+
+  #alikeNews({ detector: { failingAlike: hostIds }, wallClockMs: atMs }: PlanView): Command[] {
+    if (this.#isFailingAlike === (hostIds !== undefined)) return [];
+    this.#isFailingAlike = hostIds !== undefined;
+    const about = { kind: "appendEvent", subject: "", atMs } as const;
+    if (hostIds === undefined)
+      return [{ ...about, severity: "info", event: "hosts.steady", text: "few hosts keep failing now" }];
+    return [
+      {
+        ...about,
+        severity: "alert",
+        event: "hosts.failingAlike",
+        text: waitsText([{ kind: "failingAlike", hostIds }]),
+      },
+    ];
   }
 
   #hostNews({ detector, wallClockMs: atMs }: PlanView): Command[] {

@@ -60,6 +60,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       },
       gapsUntil: () => state.gaps,
       setHosts: () => {},
+      setMaintenances: () => {},
       tick: () => {},
       view: () => detector,
       onCoverage: () => {},

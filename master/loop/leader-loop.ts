@@ -38,7 +38,10 @@ import type { Dispatcher } from "./request-dispatch.js";
 export interface LoopOptions {
   readonly env: Env;
   readonly store: Pick<Store, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
-  readonly detector: Pick<FailureDetector, "onLeadership" | "gapsUntil" | "setHosts" | "tick" | "view" | "onCoverage">;
+  readonly detector: Pick<
+    FailureDetector,
+    "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
+  >;
   readonly image: ObservationImage;
   readonly dispatcher: Pick<Dispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
@@ -92,6 +95,7 @@ export class LeaderLoop {
   #memory: PlanMemory = new Map();
   #plan: Plan | undefined;
   #registryRevision = -1;
+  #maintenanceRevision = -1;
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
   readonly #eventDetector = new EventDetector();
@@ -217,6 +221,7 @@ export class LeaderLoop {
     detector.onLeadership(leading, env.now());
     if (!leading) {
       this.#follow();
+      this.#refreshMaintenances();
       return;
     }
     if (this.#leadershipProof.taken?.term !== term) await this.#takeOver(term);
@@ -367,6 +372,14 @@ export class LeaderLoop {
       detector.setHosts(registeredHosts(db, env.wallClockMs()));
     }
     detector.tick(env.now());
+  }
+
+  #refreshMaintenances(): void {
+    const { store, detector, env } = this.#options;
+    const db = store.view();
+    if (db.revision === this.#maintenanceRevision) return;
+    this.#maintenanceRevision = db.revision;
+    detector.setMaintenances(registeredHosts(db, env.wallClockMs()));
   }
 
   async #makePlan(view: PlanView): Promise<Plan> {

@@ -24,9 +24,11 @@ import {
   timingProblems,
 } from "../detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
+import { ApiHandOvers, type TransferLeaders, transferOverApi } from "./api-hand-overs.js";
 import type { BackupOptions, BackupResult } from "./backup/backup.js";
 import { type BackupOperation, BackupOperations } from "./backup/backup-operations.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
+import { DeafLeader } from "./deaf-leader.js";
 import { SelfWatch } from "./hearing-watch.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
@@ -97,6 +99,8 @@ export interface MasterOptions {
   readonly states?: StateSource;
   /** For tests: replaces the gRPC calls that ask silent hosts. */
   readonly askHost?: AskHost;
+  /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
+  readonly transferLeaders?: TransferLeaders;
   /** For tests: called at the end of each step of the leader loop. */
   readonly onStep?: (step: LoopStep) => void;
 }
@@ -122,6 +126,7 @@ export class Master {
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
   readonly #watch: SelfWatch;
+  readonly #handOvers: ApiHandOvers;
   readonly #ingest: Ingest;
   readonly #versionLog: VersionLog;
   #probes: BusSubscription | undefined;
@@ -203,6 +208,7 @@ export class Master {
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
     const ask = options.askHost ?? askOverApi(access);
     this.silentHosts = new SilentHosts({ env, detector, ask, onChange: () => this.loop.poke() });
+    this.#handOvers = new ApiHandOvers(env, options.transferLeaders ?? transferOverApi(access));
     const source = options.states ?? hostStates(access);
     this.scrubber = new Scrubber({ env, view, commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
@@ -294,8 +300,13 @@ export class Master {
     this.#watch.start();
     this.#ingest.start();
     this.loop.start();
-    this.#faultTimer = this.options.env.timers.every(FAULT_INTERVAL_MS, () => this.#lookForFault());
-    this.#registryTimer = this.options.env.timers.every(REGISTRY_INTERVAL_MS, () => {
+    const { env, timing } = this.options;
+    const deafLeader = new DeafLeader({ env, store: this.store, detector: this.detector, timing });
+    this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
+      deafLeader.poll();
+      this.#lookForFault();
+    });
+    this.#registryTimer = env.timers.every(REGISTRY_INTERVAL_MS, () => {
       if (this.loop.fence === undefined) return;
       // The leaders of most shards are not known before the reports are read.
       this.#publish(this.#registry.turn(this.#registrySource(), !this.loop.isReadingReports));
@@ -323,6 +334,7 @@ export class Master {
     const view = this.loop.view();
     this.#versionLog.write(view);
     this.silentHosts.look(view);
+    this.#handOvers.send(view, this.loop.lastPlan);
   }
 
   #publishNews(): void {

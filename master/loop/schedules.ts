@@ -45,8 +45,7 @@ export class Schedules {
       polls.push(() => void backups.poll());
     }
     if (balance !== undefined) {
-      // No balancing until the first window starts.
-      master.setBalanceWindow(0);
+      master.setBalanceWindow(endOfWindow(balance.expression, balance.lengthMs, env.wallClockMs()));
       const open = (): void => master.setBalanceWindow(env.wallClockMs() + balance.lengthMs);
       polls.push(pollerOf(env, "balanceWindow", balance.expression, open));
     }
@@ -62,6 +61,18 @@ export class Schedules {
     this.#timer?.cancel();
     await this.#backups?.ended();
   }
+}
+
+/** The end of the window in which a master starts; 0 if it starts outside of one. */
+function endOfWindow(expression: string, lengthMs: number, nowMs: number): number {
+  let startMs = nextTime(expression, nowMs - lengthMs);
+  if (startMs > nowMs) return 0;
+  // Windows may overlap. Halving the time finds the last start without visiting each.
+  for (let stepMs = lengthMs / 2; stepMs >= POLL_MS; stepMs /= 2) {
+    const laterMs = nextTime(expression, startMs + stepMs);
+    if (laterMs <= nowMs) startMs = laterMs;
+  }
+  return startMs + lengthMs;
 }
 
 /** Returns a function that runs the task once if any of its times has come since the last call. */

@@ -10,6 +10,7 @@ import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/b
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
+import { Copies } from "./repair/copies.js";
 import type { PlanMemory, PlanView } from "./types.js";
 import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
@@ -51,6 +52,7 @@ export class PlanContext {
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
+  #copies: Copies | undefined;
   #retired: RetiredCounts | undefined;
   #leastTolerance: number | undefined;
   #restraints: readonly Restraint[] | undefined;
@@ -118,17 +120,26 @@ export class PlanContext {
     return keys.map((key) => key.slice(COOL.length)).filter((key) => this.cooling(key, forMs));
   }
 
-  /** A replica on the host has been stalled or slow for so long that it must leave. */
+  /** A replica on the host has been stalled, slow or behind for so long that it must leave. */
   noteSick(hostId: HostId): void {
     this.#remembered.set(this.#sickKey(hostId), this.nowMs);
   }
 
   /**
-   * True for `failCoolMaxMs` after `noteSick`, or until the host's process starts again. The host is the last choice
-   * for a repair, and balancing would otherwise bring back the replicas that have just left it.
+   * True if the host has lately failed, was a bad target of a copy, or was sick: that holds for `failCoolMaxMs` after
+   * `noteSick`, or until its process starts again. The host is the last choice for a repair, and balancing would
+   * otherwise bring back the replicas that have just left it.
    */
-  isSick(hostId: HostId): boolean {
-    return this.#remembered.has(this.#sickKey(hostId));
+  isAvoided(hostId: HostId): boolean {
+    const host = this.host(hostId);
+    if (host?.state === "Failing" || (host?.isUnsteady === true && this.view.detector.failingAlike === undefined))
+      return true;
+    return this.#remembered.has(this.#sickKey(hostId)) || this.copies.badTargets.has(hostId);
+  }
+
+  get copies(): Copies {
+    this.#copies ??= new Copies(this.view, this.current);
+    return this.#copies;
   }
 
   #sickKey(hostId: HostId): string {
@@ -214,14 +225,15 @@ export class PlanContext {
     return this.#restraints;
   }
 
-  /** Why this host should not lead although it may be alive: an operator, or the host itself, takes it out of use. */
+  /** Why this host should not lead although it may be alive: it is taken out of use, or keeps failing. */
   whySheds(hostId: HostId): Shedding | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
     if (record.removed) return "removed";
     if (record.draining) return "draining";
     if (record.maintenanceUntilMs > this.view.wallClockMs) return "in maintenance";
-    return this.host(hostId)?.state === "Stopping" ? "stopping" : undefined;
+    const host = this.host(hostId);
+    return host?.state === "Stopping" ? "stopping" : host?.fails === true ? "failing" : undefined;
   }
 
   /**

@@ -1,12 +1,13 @@
 /**
  * Removes deleted shards from shard 0, which would otherwise grow forever. A shard is removed only when every host that
- * is not removed reports, lists its data and has had none of the shard for `forgetMs`, so that no old request can still
- * arrive. If it were removed too early, a returning host would keep data that nothing deletes.
+ * may return with its data reports, lists its data and has had none of the shard for `forgetMs`, so that no old request
+ * can still arrive. If it were removed too early, a returning host would keep data that nothing deletes.
  */
-import type { ShardId } from "../../shared/types/ids.js";
-import type { ShardRecord } from "../db/index.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { commit } from "./repair/host-requests.js";
+import { successorsOf } from "./successors.js";
 import type { PlannedAction } from "./types.js";
 
 const AT_ONCE = 256;
@@ -14,18 +15,22 @@ const AT_ONCE = 256;
 export class TombstoneCollector {
   readonly #ctx: PlanContext;
   readonly #shardIds: ShardId[] = [];
-  #allNotified: boolean | undefined;
+  #hosts: AbsentHosts | undefined;
 
   constructor(ctx: PlanContext) {
     this.#ctx = ctx;
   }
 
   /** Must be called for every deleted shard that is checked. */
-  see({ shardId, tombstone }: ShardRecord): void {
+  see(shard: ShardRecord): void {
     const ctx = this.#ctx;
-    if (!tombstone || !ctx.mayPlan || isSomewhere(ctx, shardId)) return;
-    this.#allNotified ??= allNotified(ctx);
-    if (this.#allNotified && ctx.held(`forget.${shardId}`, ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
+    const { shardId, tombstone } = shard;
+    if (!tombstone || !ctx.mayPlan) return;
+    this.#hosts ??= absentHosts(ctx);
+    const { gone, lost, isAnyAwaited } = this.#hosts;
+    if (isAnyAwaited || ctx.view.image.replicasOf(shardId).some(({ hostId }) => !gone.has(hostId))) return;
+    if ([...membersOfShard(shard)].some(([, hostId]) => lost.has(hostId))) return;
+    if (ctx.held(`forget.${shardId}`, ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
   }
 
   actions(): PlannedAction[] {
@@ -35,14 +40,24 @@ export class TombstoneCollector {
   }
 }
 
-function isSomewhere({ view }: PlanContext, shardId: ShardId): boolean {
-  return view.image.replicasOf(shardId).some(({ hostId }) => view.db.hosts.get(hostId)?.removed !== true);
+interface AbsentHosts {
+  /** They were removed, or another host has taken their place, so their data never returns. */
+  readonly gone: ReadonlySet<HostId>;
+  /** They have long been silent. Only the shards that they are known to hold wait for them. */
+  readonly lost: ReadonlySet<HostId>;
+  /** Some other host has not listed its data. */
+  readonly isAnyAwaited: boolean;
 }
 
-/** True if all hosts have listed their data. Removed hosts never return; any other host may return with its data. */
-function allNotified(ctx: PlanContext): boolean {
-  for (const { hostId, removed } of ctx.view.db.hosts.values()) {
-    if (!removed && (!ctx.current.has(hostId) || ctx.view.image.dataOn(hostId, 0) === undefined)) return false;
+function absentHosts({ view, current }: PlanContext): AbsentHosts {
+  const gone = new Set(successorsOf(view).keys());
+  const lost = new Set<HostId>();
+  let isAnyAwaited = false;
+  for (const { hostId, removed } of view.db.hosts.values()) {
+    if (removed) gone.add(hostId);
+    if (gone.has(hostId) || (current.has(hostId) && view.image.dataOn(hostId, 0) !== undefined)) continue;
+    if (view.detector.hosts.get(hostId)?.longSilent === true) lost.add(hostId);
+    else isAnyAwaited = true;
   }
-  return true;
+  return { gone, lost, isAnyAwaited };
 }

@@ -21,6 +21,7 @@ interface HostSight {
   readonly record: HostRecord | undefined;
   readonly state: HostState | undefined;
   readonly isCurrent: boolean;
+  readonly fails: boolean | undefined;
   readonly dataSetId: DataSetId | undefined;
   readonly diskFull: boolean | undefined;
   readonly heapFull: boolean | undefined;
@@ -85,6 +86,7 @@ export class DirtyShards {
         record: db.hosts.get(hostId),
         state,
         isCurrent: current.has(hostId),
+        fails: seen.fails,
         dataSetId,
         diskFull,
         heapFull,
@@ -107,7 +109,7 @@ function isMany(count: number, { shards }: MasterView): boolean {
 }
 
 function isSame(a: HostSight, b: HostSight): boolean {
-  const isSameState = a.state === b.state || (isAtWork(a.state) && isAtWork(b.state));
+  const isSameState = (a.state === b.state || (isAtWork(a.state) && isAtWork(b.state))) && a.fails === b.fails;
   const isSameRoom = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
   return (
     a.record === b.record && isSameState && isSameRoom && a.isCurrent === b.isCurrent && a.dataSetId === b.dataSetId

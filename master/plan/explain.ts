@@ -1,7 +1,9 @@
 /** Explains the state of a shard in text for operators: its members, and why the planner takes no action. */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { retirementOf } from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
 import { PlanContext } from "./context.js";
+import { Copies } from "./repair/copies.js";
 import { unreachedHosts } from "./repair/lagging.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
@@ -15,6 +17,11 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
 /** Hosts that report, with the peers between which and them the messages of shards have lately not arrived. */
 export function explainUnreached(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
   return unreachedHosts(new PlanContext(view, view.detector.effectiveMs, 0));
+}
+
+/** Hosts that are avoided because a copy to them has failed, with the reason. */
+export function explainBadTargets(view: PlanView): ReadonlyMap<HostId, string> {
+  return new Copies(view, new CurrentReports(view)).badTargets;
 }
 
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
@@ -44,6 +51,7 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
         m.lost ? "lost" : "",
         m.leaving ? "leaving" : "",
         m.trouble?.kind ?? "",
+        m.unsound ?? "",
         m.fault,
       ];
       lines.push(`  replica ${m.replicaId} on ${m.hostId}, ${m.role}: ${words.filter((w) => w !== "").join(", ")}`);

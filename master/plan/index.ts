@@ -6,7 +6,7 @@ import type { PlanView } from "./types.js";
 
 export { type Thrash, thrashOf } from "./balance/balance-thrash.js";
 export { DirtyShards } from "./dirty-shards.js";
-export { explainShard, explainSlowHosts, explainUnreached } from "./explain.js";
+export { explainBadTargets, explainShard, explainSlowHosts, explainUnreached } from "./explain.js";
 export {
   type ChangeForecast,
   type DrainForecast,

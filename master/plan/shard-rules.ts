@@ -10,6 +10,7 @@ import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
 import { filterText, fits, labelOf } from "./placement/placement-rules.js";
+import { handOverOfDeaf } from "./repair/deaf-leaders.js";
 import { lagText, noteUnreached } from "./repair/lagging.js";
 import { nothing, type Outcome, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
@@ -106,6 +107,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
     troubles: stalls,
     refusal,
     lag,
+    handOver: facts && handOverOfDeaf(ctx, facts),
   };
   return {
     shard,

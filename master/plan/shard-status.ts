@@ -10,11 +10,12 @@ import { isFenced } from "../../shared/codec/older-peers.js";
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize, type Role } from "../../shared/types/membership.js";
-import { compareMembership, type Operation, type ShardRecord } from "../db/index.js";
+import { compareMembership, type Operation, type ShardRecord, targetOf } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import type { MemberCondition } from "./member-condition.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
+import { setbackOf } from "./repair/progress.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
@@ -28,8 +29,10 @@ export interface MemberFacts {
   readonly restoring: boolean;
   /** The member will not come back with its data. */
   readonly lost: boolean;
-  /** Its host is draining or removed, or it has had its `trouble` for too long: the member must leave. */
+  /** Its host is draining or removed, or it is `unsound`, or has had its `trouble` for too long: it must leave. */
   readonly leaving: boolean;
+  /** Its host keeps failing, or it has long been behind its leader and does not catch up. */
+  readonly unsound?: "failing" | "behind" | undefined;
   readonly match: number;
   /** As of its last report. Healthy replicas report their position only now and then. */
   readonly applied: number;
@@ -150,21 +153,51 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const overdue = info !== undefined && trouble !== undefined && isOverdue(ctx, hostId, info, trouble);
   // A voter that stands still goes on acknowledging entries. A non-voting member must not be promoted in that state.
   const isUnfit = restoring || (member.role === "nonVoting" && standsStill({ trouble }));
+  const live = condition === "running" && caughtUp && !isUnfit;
+  const isLagging = runs && !live && trouble === undefined;
+  const unsound = ctx.host(hostId)?.fails ? "failing" : isBehind(around, member, isLagging) ? "behind" : undefined;
   return {
     replicaId,
     hostId,
     role: member.role,
     condition,
-    live: condition === "running" && caughtUp && !isUnfit,
+    live,
+    unsound,
     restoring,
     lost: isLost(ctx, shard, member, condition),
-    leaving: record?.draining === true || record?.removed === true || overdue,
+    leaving: record?.draining === true || record?.removed === true || overdue || unsound !== undefined,
     match: leads ? (leader?.info.commit ?? 0) : (progress?.match ?? 0),
     applied: info?.applied ?? 0,
     trouble,
     fault: info?.fault ?? "",
     waiting: apart === "" ? (info?.waiting ?? "") : apart,
   };
+}
+
+/**
+ * True if the member runs, but has long failed to reach the entries that its leader had committed, and no copy brings it
+ * there in good time. It stays so while an operation replaces it. The new member of an operation is judged in
+ * repair/bad-target.ts.
+ */
+function isBehind({ ctx, shard, leader }: Around, { replicaId, hostId }: Member, isLagging: boolean): boolean {
+  if (!isLagging && shard.operationId === 0) return false;
+  const key = `behind.${shard.shardId}.${replicaId}`;
+  if (!ctx.remembers(key)) {
+    const operation = ctx.view.db.operations.get(shard.operationId);
+    const isNew = operation !== undefined && targetOf(operation, "join")?.replicaId === replicaId;
+    const progress = leader?.info.progress.find((p) => p.replicaId === replicaId);
+    if (!isLagging || isNew || leader === undefined || progress === undefined || ctx.view.detector.failingAlike)
+      return false;
+    // Under heavy writes a sound member is always many entries behind, but never for long.
+    const isHeard = progress.silentMs <= ctx.view.config.memberSilentMs;
+    if (isHeard && progress.match >= (ctx.view.memory.get(`${key}.mark`) ?? leader.info.commit)) return false;
+    ctx.lowest(`${key}.mark`, leader.info.commit);
+    const isLoading = !isHeard || ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.pending === true;
+    if (setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step: 0, key }) === undefined) return false;
+  }
+  ctx.since(key);
+  ctx.noteSick(hostId);
+  return true;
 }
 
 /** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */

@@ -20,7 +20,9 @@ export interface PlanConfig {
   readonly retryMaxMs: number;
   /** Number of attempts after which a step fails its operation. Removals are retried without limit. */
   readonly attemptsMax: number;
-  /** A catch-up fails after this time without progress. */
+  /** A member that gets no further for this long is given up, if another host is free (repair/progress.ts). */
+  readonly progressMs: number;
+  /** A catch-up that stands completely still for this long fails, even if no other host is free. */
   readonly catchUpStallMs: number;
   readonly requestTtlMs: number;
   /** Maximum number of concurrent leadership transfers: in the deployment, and away from one host. */
@@ -44,6 +46,9 @@ export interface PlanConfig {
   readonly forgetMs: number;
 }
 
+/** Even with the shortest `downAfter`, a busy host needs some seconds to start a replica and receive its first bytes. */
+const PROGRESS_MS_MIN = 10_000;
+
 export function derivePlanConfig(timing: DetectTiming): PlanConfig {
   return {
     timing,
@@ -52,6 +57,7 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
     retryMs: Math.max(1_000, 2 * timing.reportIntervalMs),
     retryMaxMs: Math.min(300_000, 6 * timing.downMs),
     attemptsMax: 8,
+    progressMs: Math.max(PROGRESS_MS_MIN, 2 * timing.downMs),
     catchUpStallMs: Math.max(120_000, 2 * timing.downMs),
     requestTtlMs: Math.min(30_000, 2 * timing.downMs),
     transfersMax: 64,
@@ -148,6 +154,12 @@ export type ShardHealth =
   | "deleting"
   | "deleted";
 
+/** The leader on this host is asked, on its API port, to transfer the leadership to this replica. */
+export interface HandOver {
+  readonly hostId: HostId;
+  readonly replicaId: ReplicaId;
+}
+
 /** Status of one shard. Answers the question "why is nothing happening?". */
 export interface ShardStatus {
   readonly shardId: ShardId;
@@ -166,6 +178,8 @@ export interface ShardStatus {
   readonly refusal?: string;
   /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waits`, too. */
   readonly lag?: string;
+  /** See repair/deaf-leaders.ts. */
+  readonly handOver?: HandOver | undefined;
   /** It needs another replica, and the hosts that may take one lack these. */
   readonly lacks?: readonly ResourceName[];
 }

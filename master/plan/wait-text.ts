@@ -52,6 +52,8 @@ const WAITS: Texts<Wait> = {
   braked: "many hosts silent: repairs slowed down",
   zoneDown: ({ zone, leftMs }) =>
     `zone ${zone} is down: nothing there is replaced for ${Math.ceil(leftMs / 1_000)} s more`,
+  failingAlike: ({ hostIds }) =>
+    `many hosts keep crashing or freezing (${namesOf(hostIds)}), so their replicas stay: look for a bad release, command or network`,
   observeOnly: ({ reason }) => reason,
   paused: ({ reason }) => `paused: ${reason}`,
   backlog: ({ count, limit, max, usualMax, leftMs }) => {
@@ -103,6 +105,8 @@ const WAITS: Texts<Wait> = {
   divergedKept: ({ replicaId, hostId }) =>
     `replica ${replicaId} on ${hostId}, whose state differs, is not stopped: the others are not a quorum`,
   restartLimit: ({ replicaId, hostId }) => `replica ${replicaId} waits: host ${hostId} is at its limit of restarts`,
+  crashesFollow: ({ hostIds }) =>
+    `the shard seems to crash its hosts (${namesOf(hostIds)}), so it gets no new replica: read their logs, and correct the app`,
   retryDelay: ({ operationId, reason }) => `trying again later, operation ${operationId} failed: ${reason}`,
   repairLimit: ({ max }) => `waits: ${max} repairs are in progress`,
   noHost: ({ rejected }) => {
@@ -266,6 +270,7 @@ const WINDOW = "balancing waits for its window";
 const balanceText = renderer<BalanceObstacle>({
   repairs: `balancing waits: ${REPAIRS_FIRST}`,
   window: WINDOW,
+  hostsFailing: "balancing waits: many hosts keep failing",
   hostsMissing: "balancing waits: hosts are missing",
   hostAway: ({ hostId, state }) => `balancing waits: host ${hostId} is ${state}`,
   notCalm: ({ calmMs }) => `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`,

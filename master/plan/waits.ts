@@ -52,6 +52,7 @@ type ShardWait =
   | Case<"troubleGrace", { graceMs: number }>
   | Case<"stalledRestart", Replica & { state: "requested" | "impossible" | "noQuorum" | { after: ReplicaId } }>
   | Case<"divergedKept" | "restartLimit", Replica>
+  | Case<"crashesFollow", { hostIds: readonly HostId[] }>
   | Case<"retryDelay", { operationId: number; reason: string }>
   | Case<"repairLimit", { max: number }>
   | Case<"noHost", { rejected: readonly Rejection[] }>
@@ -140,7 +141,7 @@ export type UnknownSplit =
 export type HeldBack = Hold | Case<"balanceRule", { balance: "off" | "planner" }>;
 
 export type BalanceObstacle =
-  | Case<"repairs" | "window" | "hostsMissing">
+  | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
   | Case<"hostAway", { hostId: HostId; state: HostState }>
   | Case<"notCalm", { calmMs: number }>;
 
@@ -159,8 +160,8 @@ export type MoveObstacle =
   | Case<"unfit", { hostId: HostId; obstacle: HostObstacle }>
   | Case<"failed", { reason: string }>;
 
-/** How an operator, or the host itself, takes a host out of use. */
-export type Shedding = "removed" | "draining" | "in maintenance" | "stopping";
+/** Why a host is taken out of use. */
+export type Shedding = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
 
 /** Why an operator or the planner module cannot make a member the leader. */
 export type LeadObstacle =

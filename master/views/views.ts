@@ -8,6 +8,7 @@ import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import { CurrentReports, type Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
+  explainBadTargets,
   explainSlowHosts,
   explainUnreached,
   levelLines,
@@ -19,6 +20,7 @@ import {
   successorsOf,
   waitsText,
 } from "../plan/index.js";
+import { hostFaults } from "./host-notes.js";
 import type { Leading } from "./leading.js";
 import { networkNotes, unreachedNotes } from "./network-notes.js";
 import { protectionOf } from "./protection.js";
@@ -68,6 +70,7 @@ export function statusOf(master: Master, version: string, { leading, counts, roo
     shardsUnknown: leading?.plan.open === undefined,
     ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
+    hostNotes: leading === undefined ? [] : hostFaults(leading.view).lines,
     heapNotes: room?.heap.lines ?? [],
     diskNotes: room?.disk.lines ?? [],
     networkNotes: [
@@ -133,10 +136,12 @@ export function hostList(view: PlanView) {
 export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
   const successors = successorsOf(view);
+  const badTargets = explainBadTargets(view);
   const noteOf = ({ hostId }: HostRecord): string => {
     const [why, successor] = [slow.get(hostId), successors.get(hostId)];
     if (successor !== undefined) return `host ${successor} has taken its place, so it does not count as away`;
-    return why === undefined ? "" : `slow, so its leaders are moved away: ${why}`;
+    if (why !== undefined) return `slow, so its leaders are moved away: ${why}`;
+    return badTargets.has(hostId) ? `avoided, because a copy to it has failed: ${badTargets.get(hostId)}` : "";
   };
   return hosts.map((host) => hostOf(view, view.db.hosts.get(host.hostId) ?? host, noteOf(host)));
 }

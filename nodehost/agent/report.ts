@@ -44,7 +44,6 @@ interface ReportedHost {
   readonly objects?: { readonly splits?: SplitObjects } | undefined;
   readonly heapRoom: { use(): Partial<HostLoad> };
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
-  silentPeers(overMs: number): NodeHostInfo["silentPeers"];
 }
 
 export interface ReportContext {
@@ -58,7 +57,8 @@ export interface ReportContext {
   readonly apps: ReadonlyMap<string, unknown>;
   readonly sequence?: number;
   readonly stopping?: boolean;
-  readonly peerSilenceMs?: number;
+  /** Called when the replicas are read, so that both are of one moment. Default: none. */
+  readonly silentPeers?: () => NodeHostInfo["silentPeers"];
   /** See ShardInfoOptions. Masters do not use the hashes in reports. */
   readonly skipStateHash?: boolean;
   /** Lineage and term of the highest master that the host has obeyed. */
@@ -89,7 +89,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
     clusterInfo: clusterInfo.map((row) => withLoad(withSplit(row, host), context.loads)),
     logInfoIncluded: true,
     logInfo,
-    silentPeers: host.silentPeers(context.peerSilenceMs ?? Number.POSITIVE_INFINITY),
+    silentPeers: context.silentPeers?.() ?? [],
     stopping: context.stopping ?? false,
     highestMasterLineage: context.highestMaster?.lineage ?? 0,
     highestMasterTerm: context.highestMaster?.term ?? 0,

@@ -1,5 +1,5 @@
 /** Information about a host and its replicas, for callers and for reports to masters. */
-import type { ClusterInfo, LogInfo, MemberProgress } from "../../shared/types/control.js";
+import type { ClusterInfo, LogInfo, MemberProgress, SilentPeer } from "../../shared/types/control.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
@@ -130,16 +130,49 @@ function logInfoList(logDb: LogDb): LogInfo[] {
  * sends anything is not silent, even if one of its replicas does not run.
  */
 export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
-  const heardMs = new Map<Target, TimeMs>();
+  const silences = peersOfLeaders(engine).map(({ target, heardMs }) => ({
+    target,
+    silentMs: Math.round(nowMs - heardMs),
+  }));
+  return silences.filter(({ silentMs }) => silentMs >= overMs);
+}
+
+/**
+ * The silent peers for a report to the masters. They include those that have missed an election timeout, so that the
+ * masters can add up short absences. A stall of this process is no evidence against a peer.
+ */
+export function missedPeers(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
+  return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {
+    const silentMs = Math.round(nowMs - heardMs);
+    const isMissed = nowMs - Math.max(heardMs, engine.hosts.stalledMs) >= timeoutMs;
+    if (isMissed && !engine.hosts.isConnected(target)) return { target, silentMs, unreachable: true };
+    return isMissed || silentMs >= overMs ? { target, silentMs } : [];
+  });
+}
+
+type Leaders = Pick<Engine, "replicas" | "hosts">;
+
+interface PeerOfLeaders {
+  readonly target: Target;
+  heardMs: TimeMs;
+  /** The shortest election timeout of the shards that it shares with the leaders here. */
+  timeoutMs: number;
+}
+
+function peersOfLeaders(engine: Leaders): PeerOfLeaders[] {
+  const found = new Map<Target, PeerOfLeaders>();
   for (const replica of engine.replicas()) {
     if (!replica.working || replica.raft.role !== "leader") continue;
     const { peers, membership } = replica.status();
-    for (const peer of peers) {
-      const target = targetOf(membership, peer.replicaId);
+    const timeoutMs = replica.electionTimeoutMs;
+    for (const { replicaId, lastContactMs } of peers) {
+      const target = targetOf(membership, replicaId);
       if (target === undefined) continue;
-      heardMs.set(target, Math.max(peer.lastContactMs, heardMs.get(target) ?? engine.hosts.heardMs(target)));
+      const peer = found.get(target) ?? { target, heardMs: engine.hosts.heardMs(target), timeoutMs };
+      peer.heardMs = Math.max(peer.heardMs, lastContactMs);
+      peer.timeoutMs = Math.min(peer.timeoutMs, timeoutMs);
+      found.set(target, peer);
     }
   }
-  const silences = [...heardMs].map(([target, atMs]) => ({ target, silentMs: Math.round(nowMs - atMs) }));
-  return silences.filter(({ silentMs }) => silentMs >= overMs).sort((a, b) => (a.target < b.target ? -1 : 1));
+  return [...found.values()].sort((a, b) => (a.target < b.target ? -1 : 1));
 }

@@ -26,7 +26,7 @@ import { ShardLoads } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
-import { replicaInfo } from "../api/info.js";
+import { missedPeers, replicaInfo } from "../api/info.js";
 import type { MasterLink } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
@@ -46,7 +46,7 @@ export interface ServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "replica" | "replicas" | "setSnapshotRate">;
+  readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
@@ -297,9 +297,9 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       return replica && replicaInfo(replica, env.now(), { skipStateHash: true });
     },
     info: async (sequence, stopping) => {
-      const { peerSilenceMs } = pace;
+      const silentPeers = () => missedPeers(context.engine, env.now(), pace.peerSilenceMs);
       const { highestMaster } = executor;
-      const state = { sequence, stopping, peerSilenceMs, highestMaster, skipStateHash: true };
+      const state = { sequence, stopping, silentPeers, highestMaster, skipStateHash: true };
       const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
       const clock = { clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs };
       const keyspaces = host.objects?.reports?.() ?? [];

@@ -170,6 +170,14 @@ export interface PeerContact {
   readonly roundTripMicros?: number;
 }
 
+/** A host with members of shards that the reporting host leads, from which nothing arrives. */
+export interface SilentPeer {
+  readonly target: Target;
+  readonly silentMs: number;
+  /** The reporting host has no connection to it either. Hosts before 0.7 do not report it. */
+  readonly unreachable?: boolean;
+}
+
 /** A host's report of its state. */
 export interface NodeHostInfo {
   readonly deploymentId: number;
@@ -190,7 +198,7 @@ export interface NodeHostInfo {
   readonly logInfoIncluded: boolean;
   readonly logInfo: readonly LogInfo[];
   /** Hosts from which leaders on this host get no messages: independent evidence that they are down. */
-  readonly silentPeers: readonly { readonly target: Target; readonly silentMs: number }[];
+  readonly silentPeers: readonly SilentPeer[];
   /** Connections to other hosts, also without a common shard. Undefined if the host does not test them. */
   readonly contacts?: readonly PeerContact[] | undefined;
   /** The host is shutting down normally. */

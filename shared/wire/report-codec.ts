@@ -132,6 +132,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     silentPeers: list(m.silentPeers, LIMITS.wireListMax, "silent peers").map((peer) => ({
       target: name(peer.target, "target"),
       silentMs: uint(peer.silentMs, "silentMs"),
+      ...(peer.unreachable === true && { unreachable: true }),
     })),
     contacts: list(m.contacts, LIMITS.wireListMax, "contacts").map((contact) => ({
       hostId: name(contact.hostId, "hostId"),

@@ -1,4 +1,5 @@
-/** The API ports of the simulated hosts, as far as masters use them to ask silent hosts. They obey the network's cuts. */
+/** The API ports of the simulated hosts, as far as masters use them for silent hosts. They obey the network's cuts. */
+import type { TransferLeaders } from "../../master/loop/api-hand-overs.js";
 import type { AskHost } from "../../master/loop/silent-hosts.js";
 import { ASK_MS, RELAY_MS } from "../../shared/client/port.js";
 import type { Env } from "../../shared/env/env.js";
@@ -44,5 +45,18 @@ export function askHostFrom(system: Machines, master: number, env: Env): AskHost
       await new Promise<void>((resolve) => env.timers.after(RETRY_MS, resolve));
     }
     throw new OpError("DL_ERR_UNREACHABLE", hostId);
+  };
+}
+
+export function transferLeadersFrom(system: Machines, master: number): TransferLeaders {
+  return async ({ hostId }, transfers) => {
+    const number = system.numberOf(hostId);
+    if (!answers(system, master, number)) throw new OpError("DL_ERR_UNREACHABLE", hostId);
+    const host = system.cluster.host(number);
+    return await Promise.all(
+      transfers.map(({ shardId, replicaId }) =>
+        host.syncRequestLeaderTransfer(shardId, replicaId, { timeoutMs: ASK_MS }),
+      ),
+    );
   };
 }

@@ -16,7 +16,7 @@ import type { HostId } from "../../shared/types/ids.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import { SimHeap } from "../hosts/sim-heap.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
-import { askHostFrom } from "./asking.js";
+import { askHostFrom, transferLeadersFrom } from "./asking.js";
 import type { SystemOptions } from "./options.js";
 import { type BusTap, ProcessBus } from "./process-bus.js";
 import { SimSizes } from "./sizes.js";
@@ -266,6 +266,7 @@ export class SimSystem {
       rttMs,
       host: { files, factories },
       askHost: askHostFrom(this, number, env),
+      transferLeaders: transferLeadersFrom(this, number),
       onFatal: (error) => this.#listeners.failed(machine, error),
       onStep: (step) => this.#listeners.masterStep(number, step),
     });

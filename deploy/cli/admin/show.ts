@@ -17,17 +17,18 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const status = await admin.detailed.status();
   const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
   const { stalledReplicas = [], heapNotes = [], diskNotes = [], networkNotes = [], shardNotes = [] } = status;
+  const { hostNotes = [] } = status;
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
     const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown");
-    const notes = { shardNotes, heapNotes, diskNotes, networkNotes };
+    const notes = { shardNotes, heapNotes, diskNotes, networkNotes, hostNotes };
     output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, masters });
     return;
   }
-  await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes]);
+  await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   // The reason of a pause already begins with the mode.
   const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
@@ -39,6 +40,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
   const hosts = Object.entries(status.hosts).map(([state, count]) => `${count} ${state}`);
   output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
+  for (const note of hostNotes) output.line(`           ${output.paint("yellow", output.named(note))}`);
   for (const note of status.featureLevelNotes) output.line(`versions   ${note}`);
   const { shards, shardsDegraded, shardsUnavailable, operationsOpen } = status;
   const healthy = shards - shardsDegraded - shardsUnavailable;

@@ -7,6 +7,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { roomNotes, waitsText } from "../../plan/index.js";
+import { hostFaults } from "../../views/host-notes.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
@@ -68,6 +69,7 @@ export function* overview(looking: Looking): Sliced<object> {
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
     ...shardFindings(looking),
+    hostNotes: hostFaults(view).lines,
     heapNotes: room.heap.lines,
     diskNotes: room.disk.lines,
     shardCounts: counts,

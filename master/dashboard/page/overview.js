@@ -39,6 +39,7 @@ export const overviewPage = {
       objectProblems(answer.troubledKeyspaces ?? [], names),
       noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
       noteList("Shards that need attention", answer.shardNotes ?? [], names),
+      noteList("Hosts that keep failing", answer.hostNotes ?? [], names),
       noteList("Disks", answer.diskNotes ?? [], names),
       noteList("Memory", answer.heapNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),

@@ -173,6 +173,16 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
   return { replicaId, needed: true, plan };
 }
 
+/** On the leader: transfers its leadership to the next voter that it hears, in the order of ids, and returns that one. */
+export async function handOverToNext(store: Store): Promise<ReplicaId | undefined> {
+  const { progress, membership, replicaId } = store.info();
+  const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
+  const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
+  const to = ids.find((id) => id > replicaId) ?? ids[0];
+  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD, to, STEP);
+  return to;
+}
+
 /**
  * If the leader itself is to be removed, it transfers its leadership and rejects with DL_ERR_NOT_LEADER. The caller
  * must then ask the new leader.
@@ -180,11 +190,9 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
 export async function removeMaster(store: Store, raftAddress: string): Promise<MasterChange> {
   const change = planRemove(store, raftAddress);
   if (!change.needed) return change;
-  const info = store.info();
-  const { configChangeIndex, voters } = leadersMembership(info);
+  const { configChangeIndex } = leadersMembership(store.info());
   if (change.replicaId === store.replicaId) {
-    const to = info.progress.find((p) => voters.has(p.replicaId) && p.replicaId !== info.replicaId && isHeard(p));
-    if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD, to.replicaId, STEP);
+    await handOverToNext(store);
     throw new OpError(
       "DL_ERR_NOT_LEADER",
       `master ${change.replicaId} transferred leadership, because it is being removed`,

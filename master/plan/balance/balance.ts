@@ -71,6 +71,7 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefine
   if (busy) return { kind: "repairs" };
   if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return { kind: "window" };
   if (ctx.view.detector.mode !== "normal") return { kind: "hostsMissing" };
+  if (ctx.view.detector.failingAlike !== undefined) return { kind: "hostsFailing" };
   for (const host of ctx.view.db.hosts.values()) {
     if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
     const state = ctx.host(host.hostId)?.state ?? "Unknown";
@@ -133,7 +134,7 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
       const host = place && ctx.view.db.hosts.get(place.hostId);
       if (host === undefined) continue;
       const to = host.hostId;
-      if (ctx.isSick(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
+      if (ctx.isAvoided(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
         continue;
       return startMove(ctx, facts, { victim, host, why: `better spread or fit with the placement rules on ${to}` });
     }

@@ -16,8 +16,8 @@ export function inUse(ctx: PlanContext): HostRecord[] {
   const hosts: HostRecord[] = [];
   for (const host of ctx.view.db.hosts.values()) {
     const state = ctx.host(host.hostId)?.state;
-    if (!host.admitted || state === "Isolated" || state === "Failing" || isTooOld(ctx.view, host.hostId)) continue;
-    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isSick(host.hostId)) hosts.push(host);
+    if (!host.admitted || state === "Isolated" || isTooOld(ctx.view, host.hostId)) continue;
+    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isAvoided(host.hostId)) hosts.push(host);
   }
   return hosts;
 }

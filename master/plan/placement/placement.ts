@@ -33,6 +33,8 @@ export interface PlacementRequest {
   readonly acceptsAbsent?: boolean;
   /** The shard is at full strength, so it waits for a better spread however long that takes. */
   readonly isPatient?: boolean;
+  /** The shard lacks a sound member. */
+  readonly isUrgent?: boolean;
   /** How far the replica may fill its host. Default: "repair". */
   readonly mark?: Mark | "none";
 }
@@ -101,7 +103,7 @@ function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostR
 }
 
 function isShunned(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): boolean {
-  return hostId === avoid || ctx.isSick(hostId);
+  return hostId === avoid || ctx.isAvoided(hostId);
 }
 
 /**
@@ -147,7 +149,9 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (host.draining) return { kind: "draining" };
   if (isTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
-  if (state !== "Up" && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
+  // A host that has stopped failing is better than none. A new master would not know its past at all.
+  const isLastResort = state === "Failing" && request.isUrgent === true && isSteadyNow(ctx, host.hostId);
+  if (state !== "Up" && !isLastResort && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
     return { kind: "state", name: state };
   // A host that this master has never heard has no data set to compare.
   if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return { kind: "otherDataSet" };
@@ -163,6 +167,11 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return { kind: "clearing" };
   return request.limited && isBusy(ctx, host.hostId, request) ? { kind: "busy" } : undefined;
+}
+
+function isSteadyNow(ctx: PlanContext, hostId: HostId): boolean {
+  const host = ctx.host(hostId);
+  return host?.liveness === "up" && host.fails !== true;
 }
 
 const ABSENT: ReadonlySet<HostState> = new Set(["Unknown", "Suspect", "Restarted", "Disconnected", "Down"]);

@@ -14,6 +14,7 @@ import type { PlanContext } from "../context.js";
 import { hasLostData, type MemberFacts, type ShardFacts } from "../shard-status.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
+import { whyBadTarget } from "./bad-target.js";
 import { advance, finish, requestTo, retryDelayMs, stepRequestId, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -149,7 +150,7 @@ function whyEnd(running: RunningOperation): End | undefined {
     return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
   // If the old replica returns before the promotion, keeping it is better than finishing the copy.
-  if (back !== undefined && back.condition === "running" && !back.leaving) {
+  if (back?.condition === "running" && !back.leaving && running.ctx.host(back.hostId)?.state !== "Failing") {
     return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} is back` };
   }
   return undefined;
@@ -182,6 +183,10 @@ function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined)
   if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
+  // A move has no time limit, and so must not keep a repair waiting. The repair takes over its copy.
+  const unwell = facts.voters.find((m) => m.leaving && (m.unsound !== undefined || m.trouble !== undefined));
+  if (unwell !== undefined)
+    return { state: "canceled", note: `replica ${unwell.replicaId} on ${unwell.hostId} is replaced first` };
   return facts.voters.length === voters ? undefined : { state: "canceled", note: "the desired voter count changed" };
 }
 
@@ -209,7 +214,8 @@ function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): End |
     return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
-  return fellBehind(running, member);
+  const bad = whyBadTarget(ctx, facts, operation);
+  return bad === undefined ? fellBehind(running, member) : { state: "failed", note: bad };
 }
 
 /** A new member that had caught up may lag again or be cut off, while its host goes on reporting. */
@@ -345,7 +351,7 @@ function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   return ask(running, target.hostId, replicaId, action);
 }
 
-/** A catch-up fails for lack of progress, not by total time: a large snapshot may take long. */
+/** Even the only possible copy begins again if nothing moves at all. bad-target.ts has the stricter limits. */
 function catchUp(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { ctx, facts, operation, doing } = running;
   const member = memberOf(facts, target);

@@ -22,6 +22,7 @@ import {
 } from "../placement/placement.js";
 import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { finding, NO_WAITS, type Wait } from "../waits.js";
+import { crashedBy } from "./crash-spread.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -51,7 +52,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   if (voters.length < spec.voters) {
     return adding(ctx, facts, { kind: "makeUp", reason: `${voters.length} of ${spec.voters} voters` });
   }
-  const leaving = voters.find((m) => m.leaving && m.trouble !== undefined) ?? voters.find((m) => m.leaving);
+  const leaving = voters.find((m) => m.leaving && isUnwell(m)) ?? voters.find((m) => m.leaving);
   if (leaving !== undefined && voters.length > spec.voters)
     return removing(facts, leaving, `leaving ${describe(leaving)}`);
   if (leaving !== undefined)
@@ -114,14 +115,20 @@ function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined 
   return undefined;
 }
 
+function isUnwell({ trouble, unsound }: MemberFacts): boolean {
+  return trouble !== undefined || unsound !== undefined;
+}
+
+const UNSOUND = { failing: "its host keeps failing", behind: "it does not catch up" };
+
 function describe(m: MemberFacts): string {
-  const leaves = m.trouble?.kind ?? "its host is draining";
+  const leaves = m.trouble?.kind ?? (m.unsound === undefined ? "its host is draining" : UNSOUND[m.unsound]);
   const why = m.leaving && !m.lost ? leaves : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
   return `replica ${m.replicaId} on ${m.hostId} (${why})`;
 }
 
 /**
- * The best extra voter to remove: not live, then stalled or slow, then not the leader, then the one whose removal
+ * The best extra voter to remove: not live, then unwell, then not the leader, then the one whose removal
  * improves the spread most, then the one on the host with the most replicas, then the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
@@ -130,7 +137,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
     const leads = facts.leader?.info.replicaId === m.replicaId ? 1 : 0;
     return [
       m.live ? 1 : 0,
-      m.trouble ? 0 : 1,
+      isUnwell(m) ? 0 : 1,
       leads,
       -crowdingOf(ctx, m.hostId, others),
       -ctx.load(m.hostId),
@@ -158,6 +165,8 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
   const delayed = (wait: Wait): Decision => ({ waiting: [finding("wanted", reason), wait] });
   if (refusal !== undefined) return delayed({ ...refusal, blocked: "add" });
   if (isLedByDiverged(ctx, facts)) return delayed({ kind: "divergedLeader" });
+  const hostIds = crashedBy(ctx, facts);
+  if (hostIds.length > 0) return delayed({ kind: "crashesFollow", hostIds });
   const failure = facts.shard.failure;
   if (failure !== undefined) {
     const key = `failure.${facts.shard.shardId}.${failure.count}`;
@@ -175,8 +184,13 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const staying = stayingHosts(facts, victim);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
     const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying, limited: true };
-    const isPatient = victim?.live === true && victim.trouble === undefined;
-    const placement = placeFirst(ctx, facts, { ...request, isPatient, avoid: failure?.hostId ?? "" });
+    const isPatient = victim?.live === true && !isUnwell(victim);
+    const placement = placeFirst(ctx, facts, {
+      ...request,
+      isPatient,
+      isUrgent: !isPatient,
+      avoid: failure?.hostId ?? "",
+    });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (!placement.temporary && victim?.trouble !== undefined) {
       const { action, wait } = restartInPlace(ctx, facts, victim);

@@ -82,6 +82,11 @@ export class HostWatch {
     return this.#resting;
   }
 
+  /** End of the last stall of this process. */
+  get stalledMs(): TimeMs {
+    return this.#stalledMs;
+  }
+
   /** True if the host watch needs a turn. */
   get pending(): boolean {
     return this.#received.length > 0 || this.#strangers.size > 0 || this.#wakes.length > 0;
@@ -222,6 +227,10 @@ export class HostWatch {
     const link = this.#table.link(target);
     const host = link === undefined ? undefined : this.#table.bind(link);
     return host?.heardMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  isConnected(target: Target): boolean {
+    return this.#transport.hostAt(target) !== undefined;
   }
 
   /** Targets of members whose hosts were restarted after `sinceMs`. */

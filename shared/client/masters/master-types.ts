@@ -275,6 +275,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly diskNotes?: readonly string[];
   /** Lines about round trips between hosts that are too long for the settings, and hosts that leaders do not reach. */
   readonly networkNotes?: readonly string[];
+  /** Lines about hosts that keep crashing or freezing, and hosts to which a copy has failed. */
+  readonly hostNotes?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */

@@ -1,0 +1,63 @@
+/**
+ * Judges hosts by their lapses (lapses.ts). A host that keeps crashing, freezing or losing its links is failing: it gets
+ * no leaders, and its replicas are replaced.
+ *
+ * Invariants: silence on the bus is no lapse, and neither is an announced stop or a maintenance. While many hosts lapse
+ * alike, the cause is a release, a command or the network, and moving replicas would only spread it. Then no host is
+ * failing, and afterwards each is judged anew.
+ */
+import type { SilentPeer } from "../../shared/types/control.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { TrackedHost } from "./host.js";
+import { MachineTally } from "./machines.js";
+import { isLargePart } from "./outage.js";
+import type { DetectTiming } from "./timing.js";
+
+/** Records that the leaders on `witness` have not heard from `target`. */
+export function noteMissed(witness: TrackedHost, target: TrackedHost, peer: SilentPeer, nowMs: number): void {
+  const fromMs = Math.max(nowMs - peer.silentMs, target.expectedFromMs);
+  if (target.stopping || target.inMaintenance || fromMs >= nowMs) return;
+  // The host has reported during this silence, and accepts connections. So only its replica does not run.
+  if (peer.unreachable !== true && target.reportedMs - fromMs > peer.silentMs / 2) return;
+  target.missedBy.set(witness.hostId, nowMs);
+  if (!isWorse(witness, target, nowMs)) target.lapses.noteMissed(fromMs, nowMs, target.reportedMs);
+}
+
+/**
+ * Both ends of a broken link miss each other. The one that more hosts miss is at fault, and of two equal ones always the
+ * same, so that one link costs one host.
+ */
+function isWorse(witness: TrackedHost, target: TrackedHost, nowMs: number): boolean {
+  const own = witness.accusers(nowMs);
+  if (!own.includes(target.hostId)) return false;
+  const more = own.length - target.accusers(nowMs).length;
+  return more === 0 ? witness.hostId > target.hostId : more > 0;
+}
+
+/** Updates which hosts are failing. Returns the hosts that lapse alike, if they are many. */
+export function judgeLapses(hosts: readonly TrackedHost[], timing: DetectTiming, nowMs: number): readonly HostId[] {
+  const lapsing = hosts.filter(({ lapses }) => nowMs - lapses.lastMs <= timing.steadyMs);
+  if (lapsing.length === 0) return [];
+  const unsteady = lapsing.filter(({ lapses }) => lapses.isUnsteady(nowMs));
+  if (areMany(hosts, unsteady)) {
+    for (const host of unsteady) host.excuse(nowMs);
+    return unsteady.map(({ hostId }) => hostId);
+  }
+  // The hosts of a bad release do not crash in step. Those that have crashed once may be about to do it again.
+  const crashed = lapsing.filter(({ lapses }) => nowMs - lapses.lastCrashMs <= timing.steadyMs);
+  if (areMany(hosts, crashed)) return [];
+  for (const host of lapsing) if (host.lapses.isFailing(nowMs)) host.fail(nowMs);
+  return [];
+}
+
+/** Hosts that are simply dead are the matter of the outage rule, and count on neither side. */
+function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): boolean {
+  if (some.length < 2) return false;
+  const affected = new Set(some);
+  const tally = new MachineTally();
+  for (const host of hosts) {
+    const isCounted = host.silentSinceMs === undefined && host.reporting && host.registered?.removed !== true;
+    if (affected.has(host) || isCounted) tally.add(host.machine, affected.has(host));
+  }
+  return isLargePart(tally);
+}

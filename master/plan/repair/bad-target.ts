@@ -1,0 +1,65 @@
+/**
+ * Gives up the target of an operation that keeps failing, gets no further, or is far slower than others. The next
+ * operation then chooses another host.
+ *
+ * Invariant: the only possible copy is never given up for being slow.
+ */
+import { spanText } from "../../../shared/codec/duration.js";
+import { bytesText } from "../../../shared/codec/size-text.js";
+import { type Operation, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { type ReaderSlot, readersOf } from "../placement/non-votings.js";
+import { placeReplica } from "../placement/placement.js";
+import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { crashedBy } from "./crash-spread.js";
+import { setbackOf } from "./progress.js";
+
+/** The note with which the operation fails; undefined = it keeps its target. Must be called in every pass. */
+export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
+  const { shard, leader } = facts;
+  const target = targetOf(operation, "join");
+  // Until the target is a member, the operation waits for the leader.
+  const member = facts.members.find(({ replicaId }) => replicaId === target?.replicaId);
+  if (leader === undefined || member === undefined) return undefined;
+  const { hostId, replicaId, live, restoring: isLoading } = member;
+  if (crashedBy(ctx, facts).includes(hostId))
+    return "the crashes of the shard's hosts have followed it to the new host";
+  const fails = ctx.host(hostId)?.fails === true;
+  if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
+    return "the new host keeps failing";
+  if (live || operation.kind === "move" || ctx.view.detector.failingAlike !== undefined) return undefined;
+  const { operationId, step } = operation;
+  const setback = setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step, key: `${operationId}` });
+  if (setback === undefined || !hasOtherHost(ctx, facts, operation, true)) return undefined;
+  if (setback.kind === "stands") return `the new replica has got no further for ${spanText(setback.forMs)}`;
+  const speeds = [setback.bytesPerSecond, setback.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
+  return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
+}
+
+/** `isChoosy`: a host that has lately failed does not count. */
+function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation, isChoosy: boolean): boolean {
+  const { shardId, spec } = facts.shard;
+  const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
+  const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
+  const old = facts.members.find(({ replicaId }) => replicaId === targetOf(operation, "remove")?.replicaId);
+  const [taken, staying] = [hostsHolding(ctx, facts), stayingHosts(facts, old)];
+  const placement = placeReplica(ctx, {
+    shardId,
+    spec,
+    role,
+    slot,
+    taken,
+    staying,
+    avoid: "",
+    limited: false,
+    isUrgent: true,
+  });
+  return "place" in placement && !(isChoosy && ctx.isAvoided(placement.place.hostId));
+}
+
+/** The slot that the new non-voting member would leave empty. */
+function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): ReaderSlot | undefined {
+  const nonVotings = new Map(membership.nonVotings);
+  nonVotings.delete(targetOf(operation, "join")?.replicaId ?? 0);
+  return readersOf(ctx, shard, { ...membership, nonVotings }).missing[0];
+}

@@ -1,0 +1,39 @@
+/**
+ * Finds shards that seem to crash their hosts, as through a command that exhausts the heap. A new replica would take the
+ * crashes to a further host, and to all shards there, so such a shard gets none.
+ *
+ * Invariant: one host that crashes is blamed itself, also if it does so in a copy. The second one blames the shard.
+ */
+import type { HostId } from "../../../shared/types/ids.js";
+import { targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import type { ShardFacts } from "../shard-status.js";
+import type { Copy } from "./copies.js";
+
+/** The hosts whose crashes the shard is blamed for; empty if it is not blamed. */
+export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
+  const crashes = (hostId: HostId): boolean =>
+    ctx.host(hostId)?.isUnsteady === true && ctx.host(hostId)?.crashingSinceMs !== undefined;
+  const hosts = voters.map(({ hostId }) => hostId);
+  if (hosts.length > 1 && hosts.every(crashes)) return hosts;
+  // Once no voter is on a host that crashes or is dead, the cause is gone, or the crashes had another one.
+  if (!hosts.some((hostId) => crashes(hostId) || ctx.host(hostId)?.fresh !== true)) return [];
+  const crashed = new Set<HostId>();
+  for (const copy of ctx.copies.of(shard.shardId).filter((one) => isFollowed(ctx, one))) {
+    const from = targetOf(copy.operation, "remove")?.hostId ?? "";
+    if (ctx.nowMs - (ctx.host(from)?.crashingSinceMs ?? ctx.nowMs) > copy.ageMs) crashed.add(from);
+    crashed.add(copy.to);
+  }
+  return crashed.size > 1 ? [...crashed] : [];
+}
+
+/** True if the target began to crash, or died, during the copy or soon after it. A copy that never began is harmless. */
+function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Copy): boolean {
+  const host = ctx.host(to);
+  const { downMs, reportIntervalMs } = ctx.view.config.timing;
+  if (host === undefined || operation.step < operation.steps.findIndex(({ kind }) => kind === "join")) return false;
+  const failedMs = [ctx.nowMs - (host.crashingSinceMs ?? Number.NEGATIVE_INFINITY)];
+  if (host.state === "Down") failedMs.push(host.ageMs);
+  // A failure is dated by the last report before it.
+  return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
+}

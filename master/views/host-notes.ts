@@ -1,0 +1,25 @@
+/** Names the hosts that keep failing although they report, for `status`, the dashboard and the metrics. */
+import { explainBadTargets, type PlanView } from "../plan/index.js";
+
+const NAMED_MAX = 5;
+
+export interface HostFaults {
+  /** Number of hosts whose replicas are replaced because they keep failing. */
+  readonly failing: number;
+  /** Number of hosts that are avoided because a copy to them has failed. */
+  readonly badTargets: number;
+  readonly lines: string[];
+}
+
+export function hostFaults(view: PlanView): HostFaults {
+  const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
+  const failing = hosts.filter(({ fails }) => fails);
+  const others = hosts.filter(({ fails, isUnsteady, state }) => !fails && (isUnsteady || state === "Failing"));
+  const badTargets = [...explainBadTargets(view)].filter(([hostId]) => view.db.hosts.get(hostId)?.removed === false);
+  const lines = [
+    ...[...failing, ...others].map(({ hostId, reason }) => `host ${hostId}: ${reason}`),
+    ...badTargets.map(([hostId, note]) => `host ${hostId} is avoided, because a copy to it has failed: ${note}`),
+  ];
+  const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more; see drumline host list`] : [];
+  return { failing: failing.length, badTargets: badTargets.length, lines: [...lines.slice(0, NAMED_MAX), ...more] };
+}
