@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { formsBelow } from "./forms.js";
-import { readRecording, releases, unpack } from "./pack.js";
+import { readRecording, recordings, unpack } from "./pack.js";
 
 const OF_01 = {
   backup: [
@@ -126,7 +126,7 @@ const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
   "5b8cd093": OF_05,
 };
 
-for (const release of releases()) {
+for (const release of recordings()) {
   test(`${release}: the recording has every stored form`, async () => {
     const top = await tempDir();
     unpack(release, top);

@@ -17,7 +17,7 @@ import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import { tempDir } from "../kit/temp.js";
 import { filesBelow, flip, liveRecords } from "../storage/flips.js";
-import { checkDigests, readRecording, releases, unpack } from "./pack.js";
+import { checkDigests, readRecording, recordings, unpack } from "./pack.js";
 
 const SEED = 20_261_222;
 const OF_EACH_KIND = 6;
@@ -59,7 +59,7 @@ function inspect(dataDir: string): Promise<Inspection> {
   return inspectData({ dataDir, checkpointStore: lmdbCheckpointFactory(crc32, { readOnly: true, walk: false }) });
 }
 
-for (const release of releases()) {
+for (const release of recordings()) {
   test(`${release}: any changed byte of the recording is detected`, async () => {
     const top = await tempDir();
     unpack(release, top, ["host-1"]);

@@ -15,7 +15,7 @@ import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { defineOffice, type Office } from "./office-app.js";
 import { oldBuild } from "./old-build.js";
-import { readRecording, releases } from "./pack.js";
+import { releases } from "./pack.js";
 
 type Desk = Office["Desk"];
 
@@ -58,7 +58,9 @@ async function useNode(drumline: objects.ObjectClient): Promise<void> {
   await eventually("the effect ends", async () => (await desk.events()).includes("effect hanging"));
 }
 
-for (const release of releases().filter((one) => readRecording(one).offices !== undefined)) {
+const WITHOUT_OPEN = ["7bd38e7", "d0943532"];
+
+for (const release of releases().filter((one) => !WITHOUT_OPEN.includes(one))) {
   for (const storage of ["memory", "disk"] as const) {
     test(`${release}: a directory of open with storage ${storage} goes on, and serves its clients`, async (t) => {
       const old = await oldBuild(release);

@@ -5,6 +5,7 @@ import * as server from "../../deploy/server/index.js";
 import * as objects from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { tempDir } from "../kit/temp.js";
+import { volume } from "../kit/volume.js";
 import { HANG_MS } from "../kit/wait.js";
 import { oldBuild, PEERS } from "./old-build.js";
 
@@ -61,7 +62,10 @@ function manyRecords(): objects.ObjectRecord[] {
   return [...rooms, { type: "room", key: "large", state: {}, collections: { messages: { rows } } }];
 }
 
-for (const [release, hosts] of PEERS.flatMap(({ release }) => [
+// The gate has the two ends of the upgrade window.
+const TRIED = PEERS.filter((_, at) => volume(at === 0 || at === PEERS.length - 1, true));
+
+for (const [release, hosts] of TRIED.flatMap(({ release }) => [
   [release, release],
   [release, "today"],
 ])) {

@@ -18,7 +18,12 @@ export function recordingFolder(release: string): string {
 /** Names of all recorded releases. */
 export function releases(): string[] {
   const folder = join(ROOT, "test", "compat");
-  return readdirSync(folder).filter((name) => existsSync(join(folder, name, "recording.json.gz")));
+  return readdirSync(folder).filter((name) => existsSync(join(folder, name, "package.tgz")));
+}
+
+/** Names of the releases that have recorded data. A release that adds no stored form has none. */
+export function recordings(): string[] {
+  return releases().filter((release) => existsSync(join(recordingFolder(release), DESCRIPTION)));
 }
 
 export function packDirectory(top: string, { name, folder }: { readonly name: string; readonly folder: string }): void {

@@ -11,7 +11,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { Build } from "./build.js";
 import { DIARY, type Diary, type DiaryVersion } from "./diary-app.js";
-import { readRecording, releases } from "./pack.js";
+import { readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import { dayOf, diariesOf } from "./record-diary.js";
 import type { RecordedDiary } from "./recording.js";
@@ -68,7 +68,7 @@ async function checkWorkEnds(drumline: ObjectClient, { effectIds, replaced }: Re
   assert.deepEqual(await drumline.object<Diary>(DIARY, replaced.key).events(), []);
 }
 
-for (const release of releases()) {
+for (const release of recordings()) {
   const { diaries } = readRecording(release);
   if (diaries === undefined) continue;
 

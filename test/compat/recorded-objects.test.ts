@@ -24,7 +24,7 @@ import { ROOT } from "../tidy/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
 import { Build } from "./build.js";
 import { oldBuild, PEERS } from "./old-build.js";
-import { readRecording, releases } from "./pack.js";
+import { readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
 import { asExportedBy, DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
@@ -94,7 +94,7 @@ async function start(reopened: Reopened, top: string, keyspace: string) {
   return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...PATIENT })) };
 }
 
-for (const release of releases()) {
+for (const release of recordings()) {
   const recorded = readRecording(release).objects;
   if (recorded === undefined) continue;
   const { keyspace, shardIds, payer, waiting, failing } = recorded;

@@ -11,7 +11,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { Build } from "./build.js";
 import { OFFICE, type Office } from "./office-app.js";
-import { readRecording, releases } from "./pack.js";
+import { readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
 import { asExportedBy, DIRECTORIES, open } from "./reopened.js";
@@ -64,7 +64,7 @@ async function checkWorkEnds(drumline: ObjectClient, { desks }: RecordedOffices)
   assert.deepEqual(highest, { key: "imported-1", value: 102 });
 }
 
-for (const release of releases()) {
+for (const release of recordings()) {
   const { offices } = readRecording(release);
   if (offices === undefined) continue;
 

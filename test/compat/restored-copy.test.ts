@@ -9,10 +9,10 @@ import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { BANK, type Bank, defineBank } from "./bank-app.js";
 import { oldBuild } from "./old-build.js";
-import { readRecording, releases, unpack } from "./pack.js";
+import { readRecording, recordings, unpack } from "./pack.js";
 import { asExportedBy } from "./reopened.js";
 
-for (const release of releases()) {
+for (const release of recordings()) {
   const { objects: recorded, offices } = readRecording(release);
   if (recorded === undefined) continue;
 

@@ -7,7 +7,7 @@ import type { RehearsalReport } from "../../nodehost/backups.js";
 import { defineObject, type ObjectRecord, objectApp } from "../../nodehost/objects.js";
 import { exportUrl } from "../compat/build.js";
 import { OFFICE, writeOfficeModule } from "../compat/office-app.js";
-import { readRecording, releases, unpack } from "../compat/pack.js";
+import { readRecording, recordings, unpack } from "../compat/pack.js";
 import { BackedUp } from "../kit/backups.js";
 import { createProject, saveFiles } from "../kit/project.js";
 import { volume } from "../kit/volume.js";
@@ -118,7 +118,7 @@ test("object check names the one object whose migration throws, and a timer that
   assert.match((await check("./mended.ts --keyspace main")).stderr, /DL_ERR_BACKUP_DAMAGED/);
 });
 
-for (const release of releases()) {
+for (const release of recordings()) {
   const { offices } = readRecording(release);
   if (offices === undefined) continue;
 

@@ -15,7 +15,7 @@ import { MixedDeployment, type Name } from "../compat/deployment.js";
 import { DeskWorker } from "../compat/desk-worker.js";
 import { canRunOffice, OFFICE } from "../compat/office-app.js";
 import { oldBuild, PEERS } from "../compat/old-build.js";
-import { readRecording, releases } from "../compat/pack.js";
+import { releases } from "../compat/pack.js";
 import { limitOf, MAIN } from "./kit.js";
 
 /** Pause between two payments of a payer, because starting processes needs the processors. */
@@ -95,7 +95,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   await json(old.main, `keyspace create ${OFFICE} --app ${OFFICE} --shards 2 --storage disk`);
   const clients: objectsOfToday.ObjectClient[] = [];
   const workers: DeskWorker[] = [];
-  const withObjects = releases().filter((release) => readRecording(release).objects !== undefined);
+  const withObjects = releases().filter((release) => release !== "7bd38e7");
   const released = await Promise.all(withObjects.map(async (release) => (await oldBuild(release)).objects()));
   for (const objects of [...released, objectsOfToday]) {
     const { connect } = objects;
