@@ -200,6 +200,7 @@ the same ones in milliseconds (\`…_ms\`) serve older dashboards.
 ${table(head, rows(ofHosts))}
 
 \`drumline_directory_refused\` appears, with value 1, on a host whose data directory peers or masters refuse.
+\`drumline_bus_connected\` appears on a host with masters, and is 1 if it is connected to NATS and has all its subscriptions.
 \`drumline_certificate_expiry_timestamp_seconds\` appears on hosts and masters with TLS, and says when the process's
 certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
 \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.

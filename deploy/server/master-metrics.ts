@@ -36,7 +36,11 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   set("leading", "1 if this master is the leader", Number(leading));
   set("term", "Raft term of shard 0", term);
   set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.featureLevel);
-  set("bus_connected", "1 if this master is connected to NATS", Number(master.options.bus.status().connected));
+  set(
+    "bus_connected",
+    "1 if this master is connected to NATS, and has all its subscriptions",
+    Number(master.options.bus.status().connected),
+  );
   set(
     "planning",
     "1 if this master is the leader and scheduling is enabled",

@@ -12,6 +12,7 @@ import {
   rollCallSubject,
 } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
+import { TextMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type {
   ClusterInfo,
@@ -75,7 +76,8 @@ const REPLY: ReportReply = {
 
 async function rig() {
   const world = new VirtualWorld(1);
-  const { env } = world.hostEnv(silentLogger);
+  const metrics = new TextMetrics();
+  const env = { ...world.hostEnv(silentLogger).env, metrics };
   const broker = new SimBroker({ env });
   const master = broker.createBus("master");
   const bus = broker.createBus("host");
@@ -107,7 +109,7 @@ async function rig() {
   await world.until(Promise.all([master.ready({ timeoutMs: 1_000 }), bus.ready({ timeoutMs: 1_000 })]));
   assert.equal(state.pushed, 1, "a host reports as soon as it is connected");
   state.pushed = 0;
-  return { world, broker, master, bus, client, executed, learned, results, state };
+  return { world, broker, master, bus, client, executed, learned, results, state, metrics };
 }
 
 /** A master that replies to every report with these requests. */
@@ -360,4 +362,18 @@ test("discovery: one deployment answers; none and two different ones are refused
       .catch((error: unknown) => (error instanceof OpError ? error.code : String(error)));
     assert.equal(found, expected);
   }
+});
+
+test("a host shows that it has lost a subscription, and gets requests again when NATS allows it", async () => {
+  const { world, broker, master, state, metrics } = await rig();
+  const gauge = () => /^drumline_bus_connected (.*)$/m.exec(metrics.render())?.[1];
+  assert.equal(gauge(), "1");
+  broker.denySubscriptions("host", (subject) => subject === hostSubject(DEPLOYMENT, HOST));
+  await world.run(3_000);
+  assert.equal(gauge(), "0");
+  broker.allowSubscriptions("host");
+  await world.run(5_000);
+  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(order("a")));
+  await world.run(10);
+  assert.deepEqual([gauge(), state.pushed], ["1", 1]);
 });

@@ -102,7 +102,11 @@ export class NatsMasterClient implements IMasterClient {
       options.onPushed();
     };
     let { connects } = bus.status();
+    const help = "1 if this host is connected to NATS, and has all its subscriptions";
+    const connected = env.metrics.gauge("drumline_bus_connected", help);
+    connected.set(Number(bus.status().connected));
     const onStatus = (status: BusStatus): void => {
+      connected.set(Number(status.connected));
       if (status.connects > connects) options.onPushed();
       connects = status.connects;
     };
@@ -122,7 +126,9 @@ export class NatsMasterClient implements IMasterClient {
     const { bus, env } = this.#options;
     const search = new ServerSearch(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
-      this.#silentMs = bus.status().connected ? this.#silentMs + SILENCE_TICK_MS : 0;
+      // Another server may allow a subscription that this one refuses.
+      const { connected, lostSubscription } = bus.status();
+      this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
       search.look(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
     });
     return { close: () => timer.cancel() };

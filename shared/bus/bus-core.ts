@@ -2,7 +2,8 @@
  * The part of a Bus that does not depend on the broker: subscriptions, requests, splitting of large messages, status
  * and closing. The NATS bus and the simulated bus both use it, so that they behave in the same way.
  *
- * The owner of the link calls `linkUp`, `linkDown`, `receive` and `noResponders`. All other methods implement Bus.
+ * The owner of the link calls `linkUp`, `linkDown`, `receive`, `noResponders` and `subscriptionEnded`. All other
+ * methods implement Bus.
  * Invariants:
  * - Nothing is buffered across a disconnect: without a link `publish` throws, and requests in flight are rejected.
  * - Only the matching request gets an answer. Reply subjects are random for each bus and numbered without reuse, so a
@@ -13,6 +14,7 @@ import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, isOpError, OpError } from "../errors.js";
 import { FRAMING_LIMITS, MessageIds, Reassembler, splitPayload } from "./framing.js";
+import { LostSubscriptions } from "./lost-subscriptions.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, RequestOptions } from "./port.js";
 import { checkPattern, checkSubject, isSubject } from "./subjects.js";
 import { WaitTable } from "./wait-table.js";
@@ -25,6 +27,8 @@ export interface BusLink {
   send(subject: string, reply: string | undefined, frame: Uint8Array): void;
   subscribe(sid: number, pattern: string): void;
   unsubscribe(sid: number): void;
+  /** Calls `done` when the broker has handled all that was sent, and its refusals have arrived; never if the link is lost. */
+  flush(done: () => void): void;
 }
 
 /** A message from the broker for one subscription. */
@@ -64,6 +68,7 @@ export class BusCore implements Bus {
   readonly #readiness: WaitTable<undefined>;
   readonly #subscribers = new Map<number, Subscriber>();
   readonly #listeners = new Set<(status: BusStatus) => void>();
+  readonly #lostSubscriptions: LostSubscriptions;
   #link: BusLink | undefined;
   #connects = 0;
   #lost = 0;
@@ -81,6 +86,11 @@ export class BusCore implements Bus {
     this.#reassembler = new Reassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
     this.#requests = new WaitTable(options.env.timers);
     this.#readiness = new WaitTable(options.env.timers);
+    this.#lostSubscriptions = new LostSubscriptions({
+      env: options.env,
+      resubscribe: (sids, handled) => this.#resubscribe(sids, handled),
+      onChange: () => this.#notify(),
+    });
   }
 
   // Called by the owner of the link.
@@ -94,8 +104,9 @@ export class BusCore implements Bus {
     this.#dropLink("the bus has moved to another server");
     this.#link = link;
     this.#connects += 1;
-    link.subscribe(INBOX_SID, `${this.#inbox}.*`);
+    link.subscribe(INBOX_SID, this.#inboxPattern);
     for (const [sid, subscriber] of this.#subscribers) link.subscribe(sid, subscriber.pattern);
+    this.#lostSubscriptions.retry();
     this.#readiness.settleAll(undefined);
     this.#notify();
   }
@@ -144,6 +155,15 @@ export class BusCore implements Bus {
     this.#requests.fail(replySubject, error);
   }
 
+  /** Must be called when the broker has refused or ended a subscription. The bus then subscribes again. */
+  subscriptionEnded(sid: number, reason: string): void {
+    const pattern = this.#patternOf(sid);
+    if (pattern === undefined || this.#link === undefined) return;
+    // As for a lost connection, the number of missed messages is unknown.
+    if (this.#lostSubscriptions.first === undefined) this.#lost += 1;
+    this.#lostSubscriptions.add(sid, pattern, reason);
+  }
+
   countLost(count: number): void {
     this.#lost += count;
     this.#notify();
@@ -152,7 +172,9 @@ export class BusCore implements Bus {
   // Implementation of Bus.
 
   status(): BusStatus {
-    return { connected: this.#link !== undefined, connects: this.#connects, lost: this.#lost };
+    const status = { connected: this.#link !== undefined, connects: this.#connects, lost: this.#lost };
+    const lostSubscription = status.connected ? this.#lostSubscriptions.first : undefined;
+    return lostSubscription === undefined ? status : { ...status, connected: false, lostSubscription };
   }
 
   onStatus(listener: (status: BusStatus) => void): () => void {
@@ -178,6 +200,7 @@ export class BusCore implements Bus {
     return {
       close: () => {
         if (this.#subscribers.delete(sid)) this.#link?.unsubscribe(sid);
+        this.#lostSubscriptions.delete(sid);
       },
     };
   }
@@ -220,6 +243,7 @@ export class BusCore implements Bus {
     this.#closing = promise;
     this.#expiry?.cancel();
     this.#subscribers.clear();
+    this.#lostSubscriptions.close();
     this.#requests.failAll(closed);
     this.#readiness.failAll(closed);
     if (wasConnected) this.#notify();
@@ -229,6 +253,26 @@ export class BusCore implements Bus {
   }
 
   // Internal methods.
+
+  #patternOf(sid: number): string | undefined {
+    return sid === INBOX_SID ? this.#inboxPattern : this.#subscribers.get(sid)?.pattern;
+  }
+
+  get #inboxPattern(): string {
+    return `${this.#inbox}.*`;
+  }
+
+  #resubscribe(sids: readonly number[], handled: () => void): void {
+    const link = this.#link;
+    if (link === undefined) return;
+    // A link that cannot tell which subscription was refused reports all, so some may still exist.
+    for (const sid of sids) link.unsubscribe(sid);
+    for (const sid of sids) {
+      const pattern = this.#patternOf(sid);
+      if (pattern !== undefined) link.subscribe(sid, pattern);
+    }
+    link.flush(handled);
+  }
 
   #checkOpen(): void {
     if (this.#closing !== undefined) {

@@ -21,6 +21,7 @@ export function createLoopbackBus(env: BusCoreOptions["env"]): Bus {
     send: (subject, reply, frame) => void env.timers.soon(() => deliver(subject, reply, frame)),
     subscribe: (sid, pattern) => void patterns.set(sid, pattern),
     unsubscribe: (sid) => void patterns.delete(sid),
+    flush: (done) => void env.timers.soon(done),
   });
   return core;
 }

@@ -281,6 +281,49 @@ describe("NATS bus", () => {
     }
   });
 
+  it("subscribes again after a reload has denied a subscription, and says meanwhile that it cannot hear", {
+    skip: skipWithoutNatsServer(),
+  }, async (t) => {
+    const config = join(await tempDir(), "nats.conf");
+    const allow = (subject: string): Promise<void> => {
+      const user = `{ user: master, password: m, permissions: { subscribe: ["${subject}", "_INBOX.>"] } }`;
+      return writeFile(config, `authorization { users: [${user}] }`);
+    };
+    await allow("ask");
+    const server = await startNatsServer(["-c", config]);
+    const bus = createNatsBus({ servers: `master:m@127.0.0.1:${server.port}`, env: createRealEnv() });
+    t.after(() => bus.close().finally(() => server.stop()));
+    bus.subscribe("ask", (message) => message.respond?.(message.payload));
+    await bus.ready(PATIENCE);
+    await bus.request("ask", new Uint8Array(), PATIENCE);
+
+    await allow("other");
+    process.kill(server.pid, "SIGHUP");
+    await until(bus, ({ lostSubscription }) => lostSubscription === "ask");
+    assert.equal(bus.status().connected, false);
+    await allow("ask");
+    process.kill(server.pid, "SIGHUP");
+    await until(bus, ({ connected }) => connected);
+    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), PATIENCE), Uint8Array.of(7));
+    assert.equal(bus.status().connects, 1);
+  });
+
+  it("notices a subscription that the server refuses without naming it", {
+    skip: skipWithoutNatsServer(),
+  }, async (t) => {
+    const config = join(await tempDir(), "nats.conf");
+    await writeFile(config, "max_subscriptions: 2");
+    const server = await startNatsServer(["-c", config]);
+    const bus = createNatsBus({ servers: `127.0.0.1:${server.port}`, env: createRealEnv() });
+    t.after(() => bus.close().finally(() => server.stop()));
+    const first = bus.subscribe("first", () => {});
+    bus.subscribe("ask", (message) => message.respond?.(message.payload));
+    await until(bus, ({ lostSubscription }) => lostSubscription !== undefined);
+    first.close();
+    await until(bus, ({ connected }) => connected);
+    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), PATIENCE), Uint8Array.of(7));
+  });
+
   it("warns if one address stands for a cluster, because it cannot move", {
     skip: skipWithoutNatsServer(),
   }, async (t) => {

@@ -71,6 +71,8 @@ const PINGS_OUT_MAX = 2;
 const CLOSE_FLUSH_MS = 1000;
 /** A move skips a server that has not greeted within this time, because the link to it may be the one that is cut. */
 const MOVE_GREETING_MS = 1000;
+/** The client's code for every error of the server that is not about credentials or permissions. */
+const PROTOCOL_ERROR = "NATS_PROTOCOL_ERR";
 const REFUSED =
   "the message bus refuses the credentials; retrying. Set natsUser and natsPassword, natsToken, natsCreds or natsNkey";
 const ONE_ADDRESS =
@@ -205,14 +207,15 @@ class Connector {
     }
     this.#current = connection;
     this.#failures = 0;
-    void this.#watch(connection);
+    const link = new NatsLink(connection, this.core, this.#env);
+    void this.#watch(connection, link);
     this.#env.logger.info({ server: serverText(server) }, "connected to the message bus");
     this.#warned = false;
     if (this.#servers.length === 1 && connection.info?.cluster !== undefined && !this.#warnedOfOneAddress) {
       this.#warnedOfOneAddress = true;
       this.#env.logger.warn({ server: serverText(server) }, ONE_ADDRESS);
     }
-    this.core.linkUp(new NatsLink(connection, this.core, this.#env));
+    this.core.linkUp(link);
     const reason = await lost;
     this.#current = undefined;
     const successor = this.#successor;
@@ -224,11 +227,14 @@ class Connector {
   }
 
   /** Logs errors that the broker reports. Returns when the connection ends. */
-  async #watch(connection: NatsConnection): Promise<void> {
+  async #watch(connection: NatsConnection, link: NatsLink): Promise<void> {
     try {
       for await (const status of connection.status()) {
-        if (status.type === "error") {
-          this.#env.logger.warn({ code: String(status.data) }, "the message broker reports an error");
+        // A denied subscription is reported to its own callback.
+        if (status.type === "error" && status.permissionContext?.operation !== "subscription") {
+          const code = String(status.data);
+          this.#env.logger.warn({ code }, "the message broker reports an error");
+          if (code === PROTOCOL_ERROR) link.doubtSubscriptions();
         }
         // The client waits until its last bytes are written, which never happens if the broker hangs.
         if (status.type === "staleConnection") socketOf(connection)?.destroy();
@@ -322,7 +328,7 @@ class NatsLink implements BusLink {
     const subscription = this.#connection.subscribe(pattern, {
       callback: (error, message) => {
         if (error === null) this.#receive(sid, message);
-        else this.#env.logger.warn({ subject: pattern, error: error.message }, "the broker ended a subscription");
+        else this.#core.subscriptionEnded(sid, error.message);
       },
     });
     this.#unsubscribe.set(sid, () => subscription.unsubscribe());
@@ -332,6 +338,29 @@ class NatsLink implements BusLink {
     const unsubscribe = this.#unsubscribe.get(sid);
     this.#unsubscribe.delete(sid);
     if (!this.#connection.isClosed()) unsubscribe?.();
+  }
+
+  flush(done: () => void): void {
+    this.#connection.flush().then(
+      () => this.#afterErrors(done),
+      (error: unknown) => this.#env.logger.debug({ error: errorText(error) }, "the broker did not answer a ping"),
+    );
+  }
+
+  /**
+   * The server has reported an error that names no subject. Most such errors end the connection. If it stays, the server
+   * has refused some subscription, as it does above `max_subscriptions`.
+   */
+  doubtSubscriptions(): void {
+    if (this.#connection.isClosed()) return;
+    for (const sid of [...this.#unsubscribe.keys()]) this.#core.subscriptionEnded(sid, "the server reports an error");
+  }
+
+  /** The client's errors pass through an async iterator, so they may arrive some promises later than the pong. */
+  #afterErrors(done: () => void): void {
+    this.#env.timers.soon(() => {
+      if (!this.#connection.isClosed()) done();
+    });
   }
 
   /** Must not throw, because the client would then stop reading permanently. */

@@ -26,7 +26,10 @@ export interface BusSubscription {
  * disconnect).
  */
 export interface BusStatus {
+  /** True if the bus can hear: it has a connection, and has lost no subscription. */
   readonly connected: boolean;
+  /** The subject of a subscription that the broker refuses on an open connection. The bus can still send meanwhile. */
+  readonly lostSubscription?: string;
   /** Number of successful connects, including the first one. */
   readonly connects: number;
   readonly lost: number;
@@ -46,18 +49,21 @@ export interface Bus {
   /** Calls `listener` when `connected` changes and when messages are lost, until the returned function is called. */
   onStatus(listener: (status: BusStatus) => void): () => void;
   /**
-   * Sends one message without confirmation. Throws DL_ERR_BUS_LOST if the bus is not connected. Messages are not
+   * Sends one message without confirmation. Throws DL_ERR_BUS_LOST if the bus has no connection. Messages are not
    * buffered for a reconnect, because late messages are worse than lost ones.
    */
   publish(subject: string, payload: Uint8Array): void;
-  /** `subject` may contain the wildcard `*`, and `>` as last token. Survives reconnects. `handler` must not throw. */
+  /**
+   * `subject` may contain the wildcard `*`, and `>` as last token. Survives reconnects, and is renewed if the broker ends
+   * it. `handler` must not throw.
+   */
   subscribe(subject: string, handler: (message: BusMessage) => void): BusSubscription;
   /**
    * Publishes a message and resolves to the first answer. Rejects with DL_ERR_TIMEOUT, DL_ERR_CANCELED,
    * DL_ERR_UNREACHABLE (no subscribers), DL_ERR_BUS_LOST or DL_ERR_CLOSED.
    */
   request(subject: string, payload: Uint8Array, options: RequestOptions): Promise<Uint8Array>;
-  /** Resolves when the bus is connected. Rejects with DL_ERR_TIMEOUT or DL_ERR_CLOSED. */
+  /** Resolves when the bus has a connection. Rejects with DL_ERR_TIMEOUT or DL_ERR_CLOSED. */
   ready(options: RequestOptions): Promise<void>;
   /**
    * Begins to change to the next server that answers, and stays connected meanwhile. Open requests reject with

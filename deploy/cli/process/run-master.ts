@@ -123,7 +123,11 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const http: string = await startHttp(life, {
     address: listen.httpAddress,
     registry,
-    notReady: () => (bus.status().connected ? "" : "not connected to NATS"),
+    notReady: () => {
+      const { connected, lostSubscription } = bus.status();
+      if (lostSubscription !== undefined) return `cannot hear: NATS refuses the subscription to ${lostSubscription}`;
+      return connected ? "" : "not connected to NATS";
+    },
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],

@@ -151,6 +151,48 @@ describe("simulated bus", () => {
     assert.deepEqual(got, []);
   });
 
+  it("a bus that is denied a subscription says so without a break, can send, and hears again when it is allowed", async () => {
+    const { time, broker, a, b, got } = await world();
+    a.subscribe("q", (message) => message.respond?.(message.payload));
+    const seen: boolean[] = [];
+    b.onStatus(({ connected }) => seen.push(connected));
+    let attempts = 0;
+    broker.denySubscriptions("b", (pattern) => pattern === "x" && ++attempts > 0);
+    await time.run(60_000);
+    assert.deepEqual(b.status(), { connected: false, lostSubscription: "x", connects: 1, lost: 1 });
+    assert.ok(attempts > 10 && attempts < 30, `${attempts} attempts`);
+    a.publish("x", bytes("missed"));
+    const answer = b.request("q", bytes("asked"), { timeoutMs: 50 });
+    await time.run(10);
+    assert.equal(text(await answer), "asked");
+    broker.cut("b");
+    broker.heal("b");
+    await time.run(10_000);
+    assert.deepEqual([b.status().connects, seen.includes(true)], [2, false]);
+
+    broker.allowSubscriptions("b");
+    await time.run(5_000);
+    a.publish("x", bytes("heard"));
+    await time.run(10);
+    assert.deepEqual([got, b.status().connected, seen.at(-1)], [["heard"], true, true]);
+  });
+
+  it("the subscription for answers is renewed too, and one that was closed is not missed", async () => {
+    const { time, broker, a, b } = await world();
+    a.subscribe("q", (message) => message.respond?.(message.payload));
+    broker.denySubscriptions("b");
+    const unwanted = b.subscribe("y", () => {});
+    await time.run(1_000);
+    broker.denySubscriptions("b", (pattern) => pattern === "y");
+    await time.run(5_000);
+    assert.equal(b.status().lostSubscription, "y");
+    unwanted.close();
+    assert.equal(b.status().connected, true);
+    const answer = b.request("q", bytes("asked"), { timeoutMs: 50 });
+    await time.run(10);
+    assert.equal(text(await answer), "asked");
+  });
+
   it("reconnections are spread, and a name is free again after close", async () => {
     const time = new VirtualTime(3);
     const broker = new SimBroker({ env: time.env });

@@ -2,9 +2,9 @@
  * Simulates a broker and its buses within one process. It uses injected time and randomness, so the same seed produces
  * the same run.
  *
- * It can lose, delay, duplicate and reorder messages, stop the broker, and cut off a bus, which may notice that only
- * later. As with NATS, messages from one bus to another stay in order unless reordering is enabled, and nothing is
- * stored for a bus that is disconnected.
+ * It can lose, delay, duplicate and reorder messages, stop the broker, deny subscriptions, and cut off a bus, which may
+ * notice that only later. As with NATS, messages from one bus to another stay in order unless reordering is enabled, and
+ * nothing is stored for a bus that is disconnected.
  */
 
 import { BusCore, type BusLink } from "../../../shared/bus/bus-core.js";
@@ -76,6 +76,8 @@ export class SimBroker {
   readonly #reconnectMinMs: number;
   readonly #reconnectMaxMs: number;
   readonly #endpoints = new Map<string, SimEndpoint>();
+  /** Selects the subscriptions that are denied, by the name of the bus. */
+  readonly #denied = new Map<string, (pattern: string) => boolean>();
   readonly #stats = { published: 0, delivered: 0, lost: 0, duplicated: 0 };
   #faults: SimFaults;
   #up = true;
@@ -152,6 +154,38 @@ export class SimBroker {
     this.#reconnectSoon(endpoint);
   }
 
+  /**
+   * Ends the subscriptions of this bus and refuses new ones, as NATS does for a user who lacks the permission. The bus
+   * can still publish. It also holds for a later bus of this name. `isDenied` gets the subject of each subscription;
+   * default: all are denied.
+   */
+  denySubscriptions(name: string, isDenied: (pattern: string) => boolean = () => true): void {
+    this.#denied.set(name, isDenied);
+    const endpoint = this.#endpoints.get(name);
+    if (endpoint === undefined) return;
+    for (const [sid, pattern] of endpoint.subscriptions) this.#subscribe(endpoint, sid, pattern);
+  }
+
+  /** Ends `denySubscriptions`. The bus hears again after its next attempt, within five seconds. */
+  allowSubscriptions(name: string): void {
+    this.#denied.delete(name);
+  }
+
+  #subscribe(endpoint: SimEndpoint, sid: number, pattern: string): void {
+    if (this.#denied.get(endpoint.name)?.(pattern) === true) {
+      endpoint.subscriptions.delete(sid);
+      this.#answer(endpoint, () => endpoint.core.subscriptionEnded(sid, "the subscription is denied"));
+    } else endpoint.subscriptions.set(sid, pattern);
+  }
+
+  /** The broker's own answers keep their order, and are lost only with the connection. */
+  #answer(endpoint: SimEndpoint, hand: () => void): void {
+    const { epoch } = endpoint;
+    this.#env.timers.after(0, () => {
+      if (endpoint.connected && endpoint.epoch === epoch) hand();
+    });
+  }
+
   #endpoint(name: string): SimEndpoint {
     const endpoint = this.#endpoints.get(name);
     if (endpoint === undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `no bus named ${name}`);
@@ -201,10 +235,13 @@ export class SimBroker {
         if (current()) this.#publish({ from: endpoint, subject, reply, frame });
       },
       subscribe: (sid, pattern) => {
-        if (current()) endpoint.subscriptions.set(sid, pattern);
+        if (current()) this.#subscribe(endpoint, sid, pattern);
       },
       unsubscribe: (sid) => {
         if (current()) endpoint.subscriptions.delete(sid);
+      },
+      flush: (done) => {
+        if (current()) this.#answer(endpoint, done);
       },
     };
   }

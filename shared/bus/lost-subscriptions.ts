@@ -1,0 +1,87 @@
+/**
+ * Renews the subscriptions that a broker has ended on a connection that stays open, as NATS does when a reload of its
+ * configuration denies them.
+ *
+ * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
+ * that keeps refusing never makes the bus look sound. Attempts continue for as long as one is lost.
+ */
+import { backoffMs } from "../codec/backoff.js";
+import type { Env, TimerHandle } from "../env/env.js";
+
+export interface LostSubscriptionsOptions {
+  readonly env: Pick<Env, "timers" | "random" | "logger">;
+  /** Subscribes again, and calls `handled` after any refusal. Does nothing without a connection. */
+  readonly resubscribe: (sids: readonly number[], handled: () => void) => void;
+  /** Called when the first subscription is lost, and when none is lost any more. */
+  readonly onChange: () => void;
+}
+
+const RETRY_FIRST_MS = 200;
+const RETRY_MAX_MS = 5_000;
+
+export class LostSubscriptions {
+  readonly #options: LostSubscriptionsOptions;
+  /** The patterns, by sid. */
+  readonly #lost = new Map<number, string>();
+  /** The sids of the latest attempt that the broker has not refused so far. */
+  #attempt = new Set<number>();
+  #failures = 0;
+  #timer: TimerHandle | undefined;
+
+  constructor(options: LostSubscriptionsOptions) {
+    this.#options = options;
+  }
+
+  /** The pattern of one lost subscription; undefined if there is none. */
+  get first(): string | undefined {
+    return this.#lost.values().next().value;
+  }
+
+  add(sid: number, pattern: string, reason: string): void {
+    const { env, onChange } = this.#options;
+    const isFirst = this.#lost.size === 0;
+    if (!this.#lost.has(sid)) {
+      const text =
+        "the message broker ended a subscription; retrying. Check the permissions and limits of the NATS user";
+      env.logger.warn({ subject: pattern, error: reason }, text);
+    }
+    this.#lost.set(sid, pattern);
+    this.#attempt.delete(sid);
+    if (this.#timer === undefined) {
+      const delayMs = backoffMs(RETRY_FIRST_MS, RETRY_MAX_MS, this.#failures) * (1 - env.random.next() / 2);
+      this.#failures += 1;
+      this.#timer = env.timers.after(delayMs, () => this.retry());
+    }
+    if (isFirst) onChange();
+  }
+
+  /** Must also be called for a new connection, because an attempt on the last one is never answered. */
+  retry(): void {
+    this.#cancelTimer();
+    if (this.#lost.size === 0) return;
+    const attempt = new Set(this.#lost.keys());
+    this.#attempt = attempt;
+    this.#options.resubscribe([...attempt], () => {
+      if (this.#attempt === attempt) for (const sid of attempt) this.delete(sid);
+    });
+  }
+
+  /** The subscription works again, or nobody wants it any more. */
+  delete(sid: number): void {
+    if (!this.#lost.delete(sid) || this.#lost.size > 0) return;
+    this.#cancelTimer();
+    this.#failures = 0;
+    this.#options.env.logger.info({}, "no subscription to the message bus is missing any more");
+    this.#options.onChange();
+  }
+
+  close(): void {
+    this.#cancelTimer();
+    this.#lost.clear();
+  }
+
+  #cancelTimer(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+}
