@@ -1,13 +1,28 @@
 # No rule depends on the name of a job.
+#
+# One scrape without the symptom resets `for`, as when a process restarts or freezes, or another master takes the lead. So
+# rules bridge such gaps with max_over_time. Those that must end with their fault count its time in a subquery instead,
+# in steps of 15 s.
 groups:
   - name: drumline
     rules:
+      # While no master leads and hears, the hosts tell. The last part is for shards that keep losing their leader: it holds
+      # after 3 of 15 minutes.
       - alert: DrumlineShardsUnavailable
-        expr: sum(drumline_master_shards_unavailable) > 0
+        expr: >-
+          sum(drumline_master_shards_unavailable) > 0
+          or (
+            max(drumline_replicas_leaderless) > 0
+            unless on () (drumline_master_leading == 1 unless drumline_master_bus_connected == 0)
+          )
+          or (
+            max(max_over_time(drumline_master_shards_unavailable[1m])) > 0
+            and count_over_time((sum(drumline_master_shards_unavailable) > 0)[15m:15s]) >= 3 * 4
+          )
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} shards have no leader or no quorum"
+          summary: "At least {{ $value }} shards have no leader or no quorum"
           runbook: "RUNBOOK.md#shards-are-unavailable"
       - alert: DrumlineShardsRefuseWrites
         expr: sum(max_over_time(drumline_master_shards_refusing_writes[1m])) > 0
@@ -17,21 +32,21 @@ groups:
           summary: "{{ $value }} shards refuse writes, because a disk or a heap is full"
           runbook: "RUNBOOK.md#room-is-short"
       - alert: DrumlineRoomShort
-        expr: sum(drumline_master_room_short) > 0
+        expr: max(max_over_time(drumline_master_room_short[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "Disks or heaps have no room to repair the loss of one machine"
           runbook: "RUNBOOK.md#room-is-short"
       - alert: DrumlineDisksNearlyFull
-        expr: sum(drumline_master_disks_nearly_full) > 0
+        expr: max(max_over_time(drumline_master_disks_nearly_full[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "The disks of {{ $value }} hosts are nearly full"
           runbook: "RUNBOOK.md#room-is-short"
       - alert: DrumlineShardsNotSpread
-        expr: sum(drumline_master_shards_not_spread) > 0
+        expr: max(max_over_time(drumline_master_shards_not_spread[5m])) > 0
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -42,27 +57,34 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "The masters have no leader: shards keep serving, but are not repaired"
+          summary: "The masters have no leader, so nothing is repaired. Check that the shards still have their quorums"
           runbook: "RUNBOOK.md#no-master-leads"
       # A target is a master if it has had a master's metrics. The leader also misses one that is no longer a target.
+      # It fires after 5 of 60 minutes.
       - alert: DrumlineMasterDown
         expr: >-
-          (up == 0 and on (job, instance) last_over_time(drumline_master_term[1d]))
-          or on () sum(drumline_master_masters_away) > 0
-        for: 5m
+          (
+            count_over_time((up == 0)[1h:15s]) >= 5 * 4
+            and min_over_time(up[1m]) == 0
+            and on (job, instance) last_over_time(drumline_master_term[1d])
+          )
+          or on () (
+            max(max_over_time(drumline_master_masters_away[1m])) > 0
+            and count_over_time((sum(drumline_master_masters_away) > 0)[1h:15s]) >= 5 * 4
+          )
         labels: { severity: ticket }
         annotations:
           summary: "{{ with $labels.instance }}Master {{ . }}{{ else }}A master{{ end }} does not answer"
           runbook: "RUNBOOK.md#a-master-is-gone"
       - alert: DrumlineNothingIsRepaired
-        expr: sum(drumline_master_planning) < 1 and sum(drumline_master_leading) >= 1
+        expr: max_over_time((sum(drumline_master_leading) - sum(drumline_master_planning))[5m:15s]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "The masters only observe, or are paused"
           runbook: "RUNBOOK.md#nothing-is-repaired"
       - alert: DrumlineShardsBelowStrength
-        expr: sum(drumline_master_shards_unhealthy) > 0
+        expr: max(max_over_time(drumline_master_shards_unhealthy[5m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -82,32 +104,41 @@ groups:
           summary: "{{ $value }} splits of one keyspace were aborted in a row"
           runbook: "RUNBOOK.md#splits-keep-failing"
       - alert: DrumlineShardsOversized
-        expr: max(max_over_time(drumline_master_shards_oversized[2m])) > 0
+        expr: max(max_over_time(drumline_master_shards_oversized[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} shards are too large to be split automatically"
           runbook: "RUNBOOK.md#a-shard-is-too-large-for-auto"
       - alert: DrumlineReplicaStalled
-        expr: drumline_replicas_stalled > 0
+        expr: max_over_time(drumline_replicas_stalled[1m]) > 0
         for: 2m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} run, but do not keep up with their shards"
           runbook: "RUNBOOK.md#a-replica-is-stalled"
+      # It fires after 10 of 60 minutes.
       - alert: DrumlineHostAway
-        expr: sum(drumline_master_hosts_away) > 0
-        for: 10m
+        expr: >-
+          max(max_over_time(drumline_master_hosts_away[1m])) > 0
+          and count_over_time((sum(drumline_master_hosts_away) > 0)[1h:15s]) >= 10 * 4
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} hosts are down, unreachable for their peers, or on a wrong data directory"
           runbook: "RUNBOOK.md#a-host-is-down"
       - alert: DrumlineMasterWithoutNats
-        expr: drumline_master_bus_connected == 0
+        expr: min_over_time(drumline_master_bus_connected[1m]) == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Master {{ $labels.instance }} has no connection to NATS"
+          summary: "Master {{ $labels.instance }} has no connection to NATS, or is denied a subscription"
+          runbook: "RUNBOOK.md#nats-is-away"
+      - alert: DrumlineHostWithoutNats
+        expr: min_over_time(drumline_bus_connected[1m]) == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Host {{ $labels.instance }} has no connection to NATS, or is denied a subscription"
           runbook: "RUNBOOK.md#nats-is-away"
       - alert: DrumlineClocksStepped
         expr: drumline_master_clock_step_seconds != 0
@@ -155,7 +186,7 @@ groups:
           summary: "The CA expires in {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#a-certificate-expires"
       - alert: DrumlineReplicasFaulty
-        expr: drumline_replicas_faulty > 0
+        expr: max_over_time(drumline_replicas_faulty[5m]) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -168,14 +199,14 @@ groups:
           summary: "{{ $labels.instance }} runs on an old or copied directory"
           runbook: "RUNBOOK.md#a-directory-is-refused"
       - alert: DrumlineDiskFull
-        expr: drumline_disk_full > 0
+        expr: last_over_time(drumline_disk_full[1m]) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its disk is full"
           runbook: "RUNBOOK.md#a-disk-is-full"
       - alert: DrumlineHeapNearlyFull
-        expr: drumline_heap_live_ratio >= 0.7
+        expr: max_over_time(drumline_heap_live_ratio[5m]) >= 0.7
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -76,3 +76,26 @@ test("proposals that cannot be appended count as dropped; a lost sample does not
   assert.equal(numbersOf(host).get("drumline_propose_ms_count"), before + 1);
   await cluster.close();
 });
+
+for (const role of ["leader", "follower"]) {
+  test(`the ${role} of a quiesced shard counts as leaderless while the other hosts are dead`, async () => {
+    const cluster = await SimCluster.open({}, 3);
+    const { world } = cluster;
+    const alone = ((await cluster.leader()) + (role === "leader" ? 0 : 1)) % 3;
+    const others = [(alone + 1) % 3, (alone + 2) % 3];
+    const gauges = (): unknown[] =>
+      ["resting", "leaderless"].map((name) => numbersOf(cluster.host(alone)).get(`drumline_replicas_${name}`));
+    await world.run(30_000);
+    assert.deepEqual(gauges(), [1, 0]);
+    for (const number of others) cluster.crash(number);
+    await world.run(15_000);
+    assert.deepEqual(gauges(), [0, 1]);
+    for (const number of others) {
+      const host = await world.until(cluster.openHost(number));
+      await world.until(host.restartReplica(SHARD, number + 1, new Map([["kv", cluster.appOf(number)]])));
+    }
+    await world.run(30_000);
+    assert.deepEqual(gauges(), [1, 0]);
+    await cluster.close();
+  });
+}

@@ -205,6 +205,72 @@ test("a master that is down is noticed under any job name, also if it is no targ
   return checkAlerts(cases, "DrumlineMasterDown");
 });
 
+test("shards without a leader page also when the masters cannot tell", { skip }, () => {
+  const page = ['{alertname="DrumlineShardsUnavailable",severity="page"}'];
+  const series = (leading: string, hears: string, unavailable: string, leaderless: string) => ({
+    'drumline_master_leading{instance="m"}': leading,
+    'drumline_master_bus_connected{instance="m"}': hears,
+    'drumline_master_shards_unavailable{instance="m"}': unavailable,
+    'drumline_replicas_leaderless{instance="h"}': leaderless,
+  });
+  const cases = [
+    // The masters lose their leader after two minutes, and the page does not resolve even for a moment.
+    ...["2m15s", "20m"].map((at) => ({ at, series: series("1x8 0x90", "1x99", "1x8 0x90", "1x99"), firing: page })),
+    { at: "2m", series: { drumline_replicas_leaderless: "1x9" }, firing: page },
+    { at: "2m", series: series("1x9", "0x9", "0x9", "1x9"), firing: page },
+    // One host is cut off, and the masters know that its shards have leaders.
+    { at: "2m", series: series("1x9", "1x9", "0x9", "1x9"), firing: [] },
+    { at: "2m", series: series("0x9", "1x9", "0x9", "0x9"), firing: [] },
+    // The quorum depends on a host that keeps crashing.
+    { at: "10m", series: series("1x99", "1x99", "1 1 0 0 ".repeat(12).trim(), "0x99"), firing: page },
+    { at: "7m", series: series("1x99", "1x99", "1x20 0x20", "0x99"), firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineShardsUnavailable");
+});
+
+test("a fault makes a ticket even if its symptom keeps pausing, and the ticket ends with the fault", { skip }, () => {
+  const faults = [
+    ["RoomShort", "drumline_master_room_short"],
+    ["DisksNearlyFull", "drumline_master_disks_nearly_full"],
+    ["ShardsNotSpread", "drumline_master_shards_not_spread"],
+    ["ShardsBelowStrength", "drumline_master_shards_unhealthy"],
+    ["ShardsOversized", "drumline_master_shards_oversized"],
+    ["HostAway", "drumline_master_hosts_away"],
+    ["MasterDown", "drumline_master_masters_away"],
+    ["ReplicasFaulty", "drumline_replicas_faulty"],
+    ["HeapNearlyFull", "drumline_heap_live_ratio"],
+    ["NothingIsRepaired", "drumline_master_leading"],
+  ] as const;
+  const all = (values: string) => ({
+    ...Object.fromEntries(faults.map(([, metric]) => [metric, values])),
+    drumline_master_planning: "0x400",
+  });
+  // In every four minutes a process is down for two, is well for one, and has the symptom for one.
+  const loop = "stale _x7 0x3 1x3 ".repeat(18);
+  const cases = [
+    { at: "72m", series: all(loop.trim()), firing: faults.map(([name]) => ticket(`Drumline${name}`)) },
+    { at: "78m", series: all(`${loop}0x30`), firing: [] },
+    { at: "11m", series: all("1x8 0x40"), firing: [] },
+  ];
+  return checkAlerts(cases, `Drumline(${faults.map(([name]) => name).join("|")})`);
+});
+
+test("a master that keeps crashing, a stalled replica and a flapping connection to NATS make tickets", { skip }, () => {
+  const flapping = "0 0 1 ".repeat(20).trim();
+  const series = {
+    'up{job="j",instance="m"}': flapping,
+    'drumline_master_term{job="j",instance="m"}': "stale _ 3 ".repeat(20).trim(),
+    drumline_replicas_stalled: flapping,
+    drumline_master_bus_connected: flapping,
+    drumline_bus_connected: flapping,
+  };
+  const firing = [
+    ticket("DrumlineMasterDown", 'job="j"', 'instance="m"'),
+    ...["ReplicaStalled", "MasterWithoutNats", "HostWithoutNats"].map((name) => ticket(`Drumline${name}`)),
+  ];
+  return checkAlerts([{ at: "12m", series, firing }], "Drumline(MasterDown|ReplicaStalled|.*WithoutNats)");
+});
+
 test("no rule and no panel selects a job by its name", () => {
   for (const name of ["alerts.yml", "grafana.json"]) assert.doesNotMatch(read(`deploy/monitoring/${name}`), /job[=!]/);
 });

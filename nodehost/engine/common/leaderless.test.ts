@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
+import { TextMetrics } from "../../../shared/env/text-metrics.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { RaftStatus } from "../../raft/types.js";
 import { type Electing, LeaderlessShards } from "./leaderless.js";
@@ -9,19 +10,20 @@ import { type Electing, LeaderlessShards } from "./leaderless.js";
 class Shards {
   nowMs = 0;
   readonly lines: string[] = [];
+  readonly metrics = new TextMetrics();
   readonly #replicas: { readonly replica: Electing; leaderId: number }[] = [];
   readonly #leaderless: LeaderlessShards;
 
-  constructor(count: number) {
+  constructor(count: number, firstShardId = 1) {
     const logger: Logger = { ...silentLogger, warn: (fields) => this.lines.push(JSON.stringify(fields)) };
     this.#leaderless = new LeaderlessShards({
-      env: { now: () => this.nowMs, logger },
+      env: { now: () => this.nowMs, logger, metrics: this.metrics },
       hostId: "host-1",
       addressOf: (target) => target,
       transport: { hostAt: () => undefined },
       hosts: { heardMs: () => Number.NEGATIVE_INFINITY },
     });
-    for (let shardId = 1; shardId <= count; shardId++) this.#add(shardId);
+    for (let shardId = firstShardId; shardId < firstShardId + count; shardId++) this.#add(shardId);
   }
 
   #add(shardId: number): void {
@@ -73,4 +75,12 @@ test("a shard that had a leader in between is logged again", () => {
   assert.equal(shards.run(40_000).length, 0);
   shards.lead(1, 0);
   assert.equal(shards.run(50_000).length, 1);
+});
+
+test("the metric leaves out a short election, and the shard of the masters", () => {
+  const shards = new Shards(3, 0);
+  shards.run(4_000);
+  assert.match(shards.metrics.render(), /^drumline_replicas_leaderless 0$/m);
+  shards.run(7_000);
+  assert.match(shards.metrics.render(), /^drumline_replicas_leaderless 2$/m);
 });

@@ -1,17 +1,24 @@
 /**
  * Explains why a shard has no leader: which votes are missing, or that the members use an outdated address of this
  * host. The core knows which members answer its campaigns, and the host knows which hosts are silent. Only for people,
- * in `waiting` of reports, in errors and in the log; no decision depends on it.
+ * in `waiting` of reports, in errors, in the log and in a metric; no decision depends on it.
  */
-import type { Logger } from "../../../shared/env/env.js";
-import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { Gauge, Logger, Metrics } from "../../../shared/env/env.js";
+import {
+  type HostId,
+  MASTER_SHARD,
+  type ReplicaId,
+  type ShardId,
+  type Target,
+  type TimeMs,
+} from "../../../shared/types/ids.js";
 import { quorumSize, targetOf } from "../../../shared/types/membership.js";
 import { blockedReasonText } from "../../raft/index.js";
 import type { Leaderless, RaftStatus } from "../../raft/types.js";
 
 /** A missing leader or a silent member is reported only after this many election timeouts. */
 const GRACE_TIMEOUTS = 3;
-/** A shard without a leader is logged after `LONG_MS`, and then every `REPEAT_MS`. */
+/** A shard without a leader is counted and logged after `LONG_MS`, and then logged every `REPEAT_MS`. */
 const LONG_MS = 5_000;
 const REPEAT_MS = 600_000;
 const LOOK_INTERVAL_MS = 1_000;
@@ -27,7 +34,7 @@ const UNITS = [
 ] as const;
 
 export interface LeaderlessPorts {
-  readonly env: { readonly now: () => TimeMs; readonly logger: Logger };
+  readonly env: { readonly now: () => TimeMs; readonly logger: Logger; readonly metrics: Metrics };
   readonly hostId: HostId;
   readonly addressOf: (target: Target) => string | undefined;
   readonly transport: { hostAt(target: Target): HostId | undefined };
@@ -55,10 +62,14 @@ export class LeaderlessShards {
   readonly #ports: LeaderlessPorts;
   /** Time at which each shard was last logged. */
   readonly #loggedMs = new Map<ShardId, TimeMs>();
+  readonly #gauge: Gauge;
   #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   constructor(ports: LeaderlessPorts) {
     this.#ports = ports;
+    const help = `Replicas that run, and have known no leader for ${LONG_MS / 1000} seconds; without shard 0`;
+    this.#gauge = ports.env.metrics.gauge("drumline_replicas_leaderless", help);
+    this.#gauge.set(0);
   }
 
   /** One sentence; empty while the replica has a leader, or has been without one only for a moment. */
@@ -73,25 +84,28 @@ export class LeaderlessShards {
     return this.#text(status, leaderless, { nowMs, graceMs });
   }
 
-  /** Logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
+  /** Counts and logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
   tick(nowMs: TimeMs, replicas: Iterable<Electing>, allQuiesced = false): void {
     if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
     this.#lookMs = nowMs;
     if (allQuiesced) {
       this.#loggedMs.clear();
+      this.#gauge.set(0);
       return;
     }
     let lines = 0;
     let more = 0;
+    let count = 0;
     for (const replica of replicas) {
       const { shardId, replicaId, raft } = replica;
-      if (raft.leaderId !== 0 || !replica.working || replica.hold !== "") {
+      const isLong = raft.leaderId === 0 && replica.working && leaderlessMs(replica, nowMs) >= LONG_MS;
+      // Masters without a leader cost no application its shards.
+      if (isLong && shardId !== MASTER_SHARD) count += 1;
+      if (!isLong || replica.hold !== "") {
         if (this.#loggedMs.size > 0) this.#loggedMs.delete(shardId);
         continue;
       }
       if (nowMs - (this.#loggedMs.get(shardId) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue;
-      const { leaderless } = replica.status();
-      if (leaderless === undefined || nowMs - leaderless.sinceMs < LONG_MS) continue;
       const waiting = this.why(replica);
       if (waiting === "") continue;
       this.#loggedMs.set(shardId, nowMs);
@@ -99,6 +113,7 @@ export class LeaderlessShards {
       if (lines > LINES_MAX) more += 1;
       else this.#ports.env.logger.warn({ shardId, replicaId, waiting }, "a shard has no leader");
     }
+    this.#gauge.set(count);
     if (more > 0) this.#ports.env.logger.warn({ shards: more }, "more shards have no leader");
   }
 
@@ -145,4 +160,8 @@ function silenceText(ms: TimeMs): string {
   const [unitMs, unit] = UNITS.find(([unitMs]) => ms >= unitMs) ?? [1_000, "s"];
   const count = STEPS.findLast((step) => step * unitMs <= ms);
   return count === undefined ? "less than 1 s" : `${count} ${unit}`;
+}
+
+function leaderlessMs(replica: Electing, nowMs: TimeMs): number {
+  return nowMs - (replica.status().leaderless?.sinceMs ?? nowMs);
 }
