@@ -1,7 +1,10 @@
 /** Tests the consistency scrub with real masters and hosts: a replica with a wrong state is found and replaced. */
 import assert from "node:assert/strict";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { describe, it } from "node:test";
 import { encodeKvCommand, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
 import type { App, ConcurrentStateMachine } from "../../nodehost/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
@@ -23,7 +26,7 @@ function lyingKv(lies: () => boolean): App {
 }
 
 describe("consistency scrub", () => {
-  it("a leader with a diverged state hands over, stops and is replaced; reads are correct", async (t) => {
+  it("a leader with a diverged state hands over, stops and is replaced once its data is kept; reads are correct", async (t) => {
     let lying = -1;
     const d = await Deployment.open(t, 4, (i) => lyingKv(() => lying === i));
     await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", count: 2 });
@@ -46,6 +49,18 @@ describe("consistency scrub", () => {
     lying = [...d.hosts].find(([, host]) => host.hostId === bad.hostId)?.[0] ?? assert.fail("it runs on a host");
     await d.put(1, "key", "right");
     lying = -1;
+    const alerts = async (): Promise<string[]> => {
+      const { events } = await d.call(MASTER_SERVICE.listEvents, {});
+      return events.filter((e) => e.kind === "shard.diverged" && e.severity === "alert").map((e) => e.text ?? "");
+    };
+    const masters = [...d.masters.values()].map(({ master }) => master);
+    const blockers = masters.map(({ options }) => join(options.dataDir, "diverged"));
+    for (const file of blockers) writeFileSync(file, "");
+    await scrubbed([1]);
+    assert.match((await alerts()).join(), /^replicas \d differ and are not replaced: .* cannot be kept/);
+    assert.ok(masters.every(({ store }) => !store.view().quarantines.has(1)));
+    for (const file of blockers) rmSync(file);
+
     const found = await scrubbed([1]);
     assert.deepEqual(
       found.findings.map((f) => [f.shardId, f.verdict, f.replicaIds]),
@@ -58,8 +73,11 @@ describe("consistency scrub", () => {
     assert.equal(await d.get(1, "key"), "right");
     const after = await scrubbed([]);
     assert.deepEqual([after.equal, after.findings], [2, []]);
-    const { events } = await d.call(MASTER_SERVICE.listEvents, {});
-    assert.equal(events.filter((e) => e.kind === "shard.diverged" && e.severity === "alert").length, 1);
+    const [replaced = "", ...more] = (await alerts()).filter((text) => !text.includes("not replaced"));
+    assert.deepEqual(more, []);
+    const kept = /their data is kept on master \S+ in (.+?); /.exec(replaced)?.[1] ?? assert.fail(replaced);
+    assert.deepEqual(readdirSync(kept).sort(), ["backup.json", "shard-0", "shard-1"]);
+    assert.ok(readFileSync(join(kept, "shard-1", EXPORTED_SNAPSHOT)).includes("a flipped bit"));
     await assert.rejects(scrubbed([77]), codeIs("DL_ERR_SHARD_NOT_FOUND"));
     await d.call(MASTER_SERVICE.releaseQuarantine, { shardId: 1, by: "test" });
     await assert.rejects(d.call(MASTER_SERVICE.releaseQuarantine, { shardId: 1 }), codeIs("DL_ERR_REJECTED"));

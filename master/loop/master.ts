@@ -9,6 +9,7 @@ import { signedBus } from "../../shared/bus/signed-bus.js";
 import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
@@ -26,6 +27,7 @@ import {
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import type { BackupOptions, BackupResult } from "./backup/backup.js";
 import { type BackupOperation, BackupOperations } from "./backup/backup-operations.js";
+import { KeptReplicas } from "./backup/kept-replicas.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { SelfWatch } from "./hearing-watch.js";
 import { Ingest } from "./ingest.js";
@@ -121,6 +123,7 @@ export class Master {
   readonly emptyMasters: EmptyMasters;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
+  readonly #kept: KeptReplicas;
   readonly #watch: SelfWatch;
   readonly #ingest: Ingest;
   readonly #versionLog: VersionLog;
@@ -194,7 +197,6 @@ export class Master {
     };
     const onStep = options.onStep ?? (() => {});
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
-    const commit = (command: Command): Promise<number> => store.commit(command);
     const access = { tls: options.mutualTls };
     this.peers = new MasterPeers(() => this.members().filter((member) => member.replicaId !== replicaId), access);
     this.certificates = new MasterCertificates(env, mutualTls, this.peers);
@@ -204,6 +206,10 @@ export class Master {
     const ask = options.askHost ?? askOverApi(access);
     this.silentHosts = new SilentHosts({ env, detector, ask, onChange: () => this.loop.poke() });
     const source = options.states ?? hostStates(access);
+    const { dataDir, raftAddress } = options;
+    this.#kept = new KeptReplicas({ env, store, access, view, dataDir, raftAddress, files: createRealFiles() });
+    const commit = (command: Command): Promise<number> =>
+      command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
     this.scrubber = new Scrubber({ env, view, commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
     const { loopLagMs } = timing;
@@ -280,6 +286,7 @@ export class Master {
     this.certificates.close();
     this.peers.close();
     this.silentHosts.close();
+    this.#kept.close();
     await this.scrubber.stop();
     await this.loop.stop();
     await this.store.stepDown();

@@ -45,6 +45,15 @@ export class BackupHosts {
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
   }
 
+  /** Like `present`, for the replica on this host. */
+  on(shardId: ShardId, hostId: HostId): Source {
+    const hostIds = this.#running(shardId).map((replica) => replica.hostId);
+    return this.present(
+      shardId,
+      hostIds.filter((other) => other !== hostId),
+    );
+  }
+
   /** Ends with the backup, and if the host stays silent, because no other backup can run meanwhile. */
   async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
     this.#signal.throwIfAborted();

@@ -15,7 +15,7 @@ import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { FEATURES, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
-import { type Index, MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import { isRestoring, type MasterView, retirementOf } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { Store } from "../members/store.js";
@@ -120,6 +120,29 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   return { directory: target.directory, entries, failed, pruned, warnings };
 }
 
+/** Makes a backup of shard 0 and of one shard, as the replica on this host has it. Rejects if either export fails. */
+export async function backUpReplica(
+  context: BackupContext,
+  target: BackupTarget,
+  { shardId, hostId }: { readonly shardId: ShardId; readonly hostId: HostId },
+): Promise<void> {
+  const { env, view, access, signal, store } = context;
+  const hosts = new BackupHosts(view, access, signal, env.timers);
+  const save = async (id: ShardId, source: Source): Promise<BackupEntry> => {
+    const index = await saveWhenFree({ env, target, signal }, id, source);
+    return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };
+  };
+  try {
+    await target.begin({ shards: 2, mastersOnly: false });
+    const entries = [await save(MASTER_SHARD, mastersSource(context)), await save(shardId, hosts.on(shardId, hostId))];
+    const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
+    const { deploymentId } = store.view();
+    await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
+  } finally {
+    hosts.close();
+  }
+}
+
 function shardsOf(db: MasterView, mastersOnly: boolean) {
   return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
 }
@@ -140,7 +163,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
   }
 }
 
-function mastersSource({ store: { host } }: Run): Source {
+function mastersSource({ store: { host } }: BackupContext): Source {
   return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
 }
 
@@ -184,7 +207,11 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
 }
 
 /** A replica makes one snapshot at a time, and it may be the only one of its shard. */
-async function saveWhenFree({ env, target, signal }: Run, shardId: ShardId, source: Source): Promise<Index> {
+async function saveWhenFree(
+  { env, target, signal }: Pick<Run, "env" | "target" | "signal">,
+  shardId: ShardId,
+  source: Source,
+): Promise<Index> {
   const untilMs = env.now() + BUSY_MS;
   for (;;) {
     try {
