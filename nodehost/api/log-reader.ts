@@ -1,8 +1,9 @@
 /**
  * Reads the log of one replica, for auditing and for feeding other systems.
  *
- * Invariants: it only returns committed and durable entries; it belongs to one start of the replica. It does not keep
- * entries from being compacted: a reader that falls behind gets DL_ERR_OUT_OF_RANGE.
+ * Invariants: it only returns committed and durable entries; it belongs to one start of the replica. It turns off the
+ * snapshots by size, but does not keep entries from being compacted: a reader that falls behind gets
+ * DL_ERR_OUT_OF_RANGE.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -53,6 +54,7 @@ export class LogReader {
   /** @internal Throws DL_ERR_SHARD_NOT_FOUND or DL_ERR_REPLICA_FENCED. */
   constructor(context: LogReaderContext, shardId: ShardId) {
     const replica = context.calls.running(shardId);
+    replica.snapshotter.hasLogReader = true;
     this.shardId = shardId;
     this.replicaId = replica.replicaId;
     this.#context = { ...context, calls: context.calls.only(replica) };

@@ -8,7 +8,14 @@ import { backoffMs } from "../../shared/codec/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, isDiskFull, OpError } from "../../shared/errors.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { completeConfig, type Engine, type Replica, type ReplicaConfig, type StartSpec } from "../engine/index.js";
+import {
+  asGiven,
+  completeConfig,
+  type Engine,
+  type Replica,
+  type ReplicaConfig,
+  type StartSpec,
+} from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import {
   type App,
@@ -176,7 +183,7 @@ export function recordedStart(
   const found = logDb.state(key);
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_BOOTSTRAPPED", `shard ${shardId}`);
   const { bootstrap } = found;
-  const config: ReplicaConfig = { ...JSON.parse(bootstrap.config), shardId, replicaId };
+  const config: ReplicaConfig = { ...asGiven(JSON.parse(bootstrap.config)), shardId, replicaId };
   if (bootstrap.kind === "witness") return { ...WITNESS, config };
   const app = apps.get(bootstrap.app);
   if (app === undefined) {

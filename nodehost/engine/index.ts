@@ -1,7 +1,7 @@
 /** Public interface of nodehost/engine. */
 
 export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
-export { checkLag, completeConfig, completePolicy, managedError } from "./common/config.js";
+export { asGiven, checkLag, completeConfig, completePolicy, managedError } from "./common/config.js";
 export type {
   ConnectionEvent,
   DirectoryRefusedEvent,

@@ -6,7 +6,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
-import { completeConfig, type FullReplicaConfig } from "./common/config.js";
+import { asGiven, completeConfig, type FullReplicaConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { tunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
@@ -50,7 +50,11 @@ export function reload(
     throw new OpError("DL_ERR_INVALID_CONFIG", what);
   }
   const { autoPromote, ...config } = replica.config;
-  const full = completeConfig({ ...config, ...(autoPromote === undefined ? {} : { autoPromote }), ...changes });
+  const full = completeConfig({
+    ...asGiven(config),
+    ...(autoPromote === undefined ? {} : { autoPromote }),
+    ...changes,
+  });
   for (const name of OF_LEASES) {
     if (!full.leaseRead || full[name] === replica.config[name]) continue;
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} cannot change while leaseRead is on, expected a restart`);

@@ -24,12 +24,34 @@ const FLAGS = [
 
 export const SNAPSHOT_DEFAULTS = { snapshotEntries: 10_000, compactionOverhead: 1_000 } as const;
 
+type SnapshotSetting = keyof typeof SNAPSHOT_DEFAULTS;
+const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compactionOverhead"];
+
+/** It is also stored, as JSON in the replica's bootstrap record. */
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
+  /** The settings that the user gave with the value of their default. Absent if there are none. */
+  readonly givenDefaults?: readonly SnapshotSetting[];
 };
+
+type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
+
+/** False if the user left the setting out, so that the rules by size may take its place. */
+export function isGiven(config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">, name: SnapshotSetting): boolean {
+  return config[name] !== SNAPSHOT_DEFAULTS[name] || config.givenDefaults?.includes(name) === true;
+}
+
+/** Turns a configuration that was completed before into input for `completeConfig`. */
+export function asGiven(full: MaybeFull): ReplicaConfig {
+  const { givenDefaults: _, ...config } = full;
+  for (const name of SNAPSHOT_SETTINGS) if (!isGiven(full, name)) delete config[name];
+  return config;
+}
 
 /** Fills in defaults and checks every field. DL_ERR_INVALID_CONFIG names the field, its value and the valid values. */
 export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
+  // Masters send both numbers, whether an operator gave them or not.
+  const givenDefaults = SNAPSHOT_SETTINGS.filter((name) => !config.managed && config[name] === SNAPSHOT_DEFAULTS[name]);
   const full: FullReplicaConfig = {
     shardId: config.shardId,
     replicaId: config.replicaId,
@@ -55,6 +77,7 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
     autoPromote: config.autoPromote === undefined ? undefined : completePolicy("autoPromote", config.autoPromote),
     managed: config.managed ?? false,
     assumeNew: config.assumeNew ?? false,
+    ...(givenDefaults.length > 0 && { givenDefaults }),
   };
   checkField("shardId", full.shardId, 0, "a shard id, an integer from 0 to 2^53 - 1");
   checkField("replicaId", full.replicaId, 1, "a replica id, an integer from 1 to 2^53 - 1");

@@ -66,10 +66,14 @@ export class LogQueries {
    * The range must have passed `checkRange`. Rejects with DL_ERR_SYSTEM_BUSY, DL_ERR_SHARD_NOT_READY or
    * DL_ERR_LOGDB_CORRUPT.
    */
-  async query(replica: QueriedReplica, range: LogRange): Promise<LogQueryResult> {
+  async query(
+    replica: QueriedReplica & { readonly snapshotter: { hasLogReader: boolean } },
+    range: LogRange,
+  ): Promise<LogQueryResult> {
     if (this.#open >= LIMITS.logQueriesMax) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `${this.#open} queries of the log are under way`);
     }
+    replica.snapshotter.hasLogReader = true;
     this.#open += 1;
     try {
       return await queryLog(this.#logDb, replica, range);

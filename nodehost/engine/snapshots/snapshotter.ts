@@ -12,7 +12,7 @@ import { ESTIMATE_BYTES, REPLAY_BYTES, type SizedMachine } from "../../../shared
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
-import { SNAPSHOT_DEFAULTS } from "../common/config.js";
+import { isGiven } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { returnDiskOnly } from "../disk/return-disk.js";
 import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
@@ -55,6 +55,8 @@ export class Snapshotter {
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /** Set by LogPressure while this replica prevents the host's log from shrinking. */
   burden: LogBurden | undefined;
+  /** Set when the log is first read. A reader's lag is a number of entries, so the rules by size then stay off. */
+  hasLogReader = false;
   /** Index of the last snapshot of a leader for which the disk had no room. */
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
@@ -110,7 +112,7 @@ export class Snapshotter {
   #isLogLong(): boolean {
     const bytes = this.#replayBytes;
     if (bytes < this.#compareAtBytes) return false;
-    if (this.#replica.config.snapshotEntries !== SNAPSHOT_DEFAULTS.snapshotEntries) return false;
+    if (this.hasLogReader || isGiven(this.#replica.config, "snapshotEntries")) return false;
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax;
@@ -323,7 +325,7 @@ export class Snapshotter {
     if (config.isWitness) return 0;
     if (options.compactionOverhead !== undefined) return options.compactionOverhead;
     if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
-    if (entryBytes === 0 || config.compactionOverhead !== SNAPSHOT_DEFAULTS.compactionOverhead)
+    if (entryBytes === 0 || this.hasLogReader || isGiven(config, "compactionOverhead"))
       return config.compactionOverhead;
     return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax / 2 / entryBytes));
   }
