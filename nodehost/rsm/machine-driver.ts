@@ -13,9 +13,6 @@ import type { Machine } from "./types.js";
 
 type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 
-/** 400 days, 1 hour, 1 minute, 1 second and 1 millisecond: it changes every field of a Date. */
-const CLOCK_STEP_MS = 34_563_661_001;
-
 export const NEVER: AbortSignal = new AbortController().signal;
 
 /** Disk space for the machines under test. */
@@ -76,15 +73,20 @@ export class Driven {
   hasThrown = false;
   readonly #commands: readonly Uint8Array[];
   readonly #filler: number;
-  readonly #clockAheadMs: number;
+  /** Undefined unless `watchDates` was called. */
+  #clockAheadMs: number | undefined;
 
-  /** Replicas differ in their clocks and in the byte that overwrites commands, so a state that depends on either differs. */
+  /** Replicas differ in the byte that overwrites commands, so a state that depends on it differs. */
   constructor(machine: Machine, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
     this.#commands = commands;
     // Printable, so that two fillers also differ as text.
     this.#filler = "A".charCodeAt(0) + replicaId;
-    this.#clockAheadMs = (replicaId - 1) * CLOCK_STEP_MS;
+  }
+
+  /** From now on `update` gets another class `Date`, which fills `dateReads` and is ahead of the real time. */
+  watchDates(aheadMs: number): void {
+    this.#clockAheadMs = aheadMs;
   }
 
   /** Applies commands `from` up to, but without, `to`. Returns one text per result. */
@@ -165,7 +167,6 @@ export class Driven {
   /** Detects use of clock and randomness in the synchronous part of an update. */
   #watched<T>(call: () => T): T {
     const { random } = Math;
-    const RealDate = Date;
     const { now } = Date;
     const watch = (name: string, real: () => number): (() => number) => {
       return () => {
@@ -174,14 +175,24 @@ export class Driven {
         return real();
       };
     };
+    Math.random = watch("Math.random", random);
+    Date.now = watch("Date.now", now);
+    try {
+      return this.#clockAheadMs === undefined ? call() : this.#withOwnDate(this.#clockAheadMs, call);
+    } finally {
+      Math.random = random;
+      Date.now = now;
+    }
+  }
+
+  #withOwnDate<T>(aheadMs: number, call: () => T): T {
+    const RealDate = Date;
     const presentMs = (name: string, caller: string): number => {
       const realMs = new RealDate().getTime();
       if (isPackage(caller)) return realMs;
       this.dateReads.add(`update uses ${name} (${caller})`);
-      return realMs + this.#clockAheadMs;
+      return realMs + aheadMs;
     };
-    Math.random = watch("Math.random", random);
-    Date.now = watch("Date.now", now);
     globalThis.Date = new Proxy(RealDate, {
       apply: () => new RealDate(presentMs("Date()", callerOf(new Error()))).toString(),
       construct(target, args, newTarget) {
@@ -197,8 +208,6 @@ export class Driven {
     } finally {
       RealDate.prototype.constructor = realConstructor;
       globalThis.Date = RealDate;
-      Math.random = random;
-      Date.now = now;
     }
   }
 

@@ -94,6 +94,38 @@ test("a Date of the present is a problem if it reaches the state, and otherwise 
   assert.match(warnings.join("\n"), /^in app "log", update uses new Date\(\) \(at .*machine-kit\.test.*result$/);
 });
 
+test("a machine that knows dates by their class passes, also if it logs the time", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  const classes = new Set<unknown>([Date]);
+  for (const logs of [false, true]) {
+    const app = memory(
+      () =>
+        new (class extends LogMachine {
+          override update(entry: SmEntry): Result | Promise<Result> {
+            if (logs) new Date();
+            assert.ok(classes.has(new Date(0).constructor));
+            return super.update(entry);
+          }
+        })(),
+    );
+    assert.deepEqual(await checkStateMachine(app, COMMANDS), []);
+  }
+});
+
+test("the check ends under fake timers, which stop hrtime", async (t) => {
+  const { bigint } = process.hrtime;
+  t.after(() => Object.assign(process.hrtime, { bigint }));
+  let reads = 0;
+  process.hrtime.bigint = () => (++reads < 10_000_000 ? 1n : assert.fail("it waits for the clock"));
+  assert.deepEqual(
+    await checkStateMachine(
+      memory(() => new LogMachine()),
+      COMMANDS,
+    ),
+    [],
+  );
+});
+
 test("names a method that a machine lacks, and a kind that does not exist", async () => {
   const without = (name: string) => memory(() => Object.assign(new LogMachine(), { [name]: undefined }));
   await found(without("close"), /^determinism: a machine of kind "memory" needs close$/);

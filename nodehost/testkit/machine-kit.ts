@@ -37,6 +37,10 @@ interface Run {
 
 /** After this time, the clock of a machine has another millisecond. */
 const TICK_NS = 2_000_000n;
+/** Ends the wait for a tick under fake timers, which stop the clock. A real clock needs far fewer reads. */
+const TICK_READS_MAX = 250_000;
+/** 400 days, 1 hour, 1 minute, 1 second and 1 millisecond: it changes every field of a Date. */
+const CLOCK_STEP_MS = 34_563_661_001;
 
 const NOWHERE: KitDisk = {
   place: async () => ({ dataDir: "" }),
@@ -101,7 +105,7 @@ class Check {
     const run = { results, hash: end.hash };
     this.#warnIfBlind([emptyHash, middle.hash, end.hash]);
     await this.#twin(run, emptyHash);
-    this.#tellDateReads(reference.dateReads);
+    await this.#dates();
     // A recovery into the state of the snapshot itself would pass even if it did nothing.
     const few = Math.max(0, Math.min(3, half - 1));
     for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
@@ -124,14 +128,30 @@ class Check {
     process.emitWarning(text, "DrumlineWarning");
   }
 
-  /** The twin had another clock, so a Date that reaches the state or a result has made it differ. */
-  #tellDateReads(reads: Iterable<string>): void {
-    const differs = this.problems.some(({ check }) => check === "determinism");
-    for (const read of reads) {
+  /**
+   * Looks for a Date of the present that reaches the state or a result. That replaces the class `Date`, which can break a
+   * correct machine. So these two runs are compared only with each other, and differ only in their clocks.
+   */
+  async #dates(): Promise<void> {
+    const first = await this.#runWithClock(0);
+    if (first === undefined || first.reads.size === 0) return;
+    const second = await this.#runWithClock(CLOCK_STEP_MS);
+    const differs = second !== undefined && second.outcome !== first.outcome;
+    for (const read of first.reads) {
       const text = `in app "${this.#app.name}", ${read}: replicas will differ if it affects the state or a result`;
       if (differs) this.#report("determinism", read);
       else process.emitWarning(text, "DrumlineWarning");
     }
+  }
+
+  async #runWithClock(aheadMs: number): Promise<{ readonly outcome: string; readonly reads: Set<string> } | undefined> {
+    const replica = await this.#replica("determinism", 1);
+    if (replica === undefined) return undefined;
+    replica.watchDates(aheadMs);
+    const results = await replica.apply(0, this.#commands.length, 1);
+    const hash = await replica.hash().catch(() => "threw");
+    await replica.close();
+    return { outcome: JSON.stringify([results, hash]), reads: replica.dateReads };
   }
 
   async #onDisk(): Promise<void> {
@@ -150,7 +170,8 @@ class Check {
   /** A second replica, with other batches at another time, must return the same results and hash. */
   async #twin({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
     // No timer, because the caller's test may have replaced the timers.
-    for (const endNs = process.hrtime.bigint() + TICK_NS; process.hrtime.bigint() < endNs; );
+    const endNs = process.hrtime.bigint() + TICK_NS;
+    for (let reads = 0; reads < TICK_READS_MAX && process.hrtime.bigint() < endNs; reads++);
     const twin = await this.#replica("determinism", 2);
     if (twin === undefined) return;
     const first = await twin.hash();
