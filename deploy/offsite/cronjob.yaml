@@ -46,13 +46,15 @@ spec:
               args:
                 - |
                   id=$(cat /scratch/id)
-                  owner=$(rclone lsf --include 'owner-*' "$BUCKET")
-                  if [ "${owner:-owner-$id}" != "owner-$id" ]; then
-                    echo "$BUCKET belongs to another deployment: restore first" >&2
-                    exit 1
-                  fi
+                  # Exit code 3: the folder does not exist yet.
+                  owners=$(rclone lsf --include '{0-,}owner-*' "$BUCKET") || [ $? = 3 ]
+                  for owner in $owners; do
+                    [ "${owner#0-}" = "owner-$id" ] || { echo "$BUCKET belongs to another deployment: restore first" >&2; exit 1; }
+                  done
                   rclone copyto /scratch/backup.tgz "$BUCKET/$(date -u +%Y-%m-%dT%H-%M-%SZ)_$id.tgz"
-                  rclone touch "$BUCKET/owner-$id"
+                  # Its name sorts before those of the copies, so that the last name is the newest copy.
+                  rclone touch "$BUCKET/0-owner-$id"
+                  rclone delete --include "owner-$id" "$BUCKET"
                   rclone delete --min-age 30d --include "*_$id.tgz" "$BUCKET"
               env:
                 - { name: BUCKET, value: "offsite:shop-backups" }

@@ -49,8 +49,8 @@ async function copyToBucket(t: TestContext, pods: Pods): Promise<void> {
   copyFileSync(bucket.config, join(pods.dir, "rclone.conf"));
   await pods.follow(printed(README, "cronjob.yaml"));
   await pods.runJob("drumline-offsite");
-  const [copy = "", owner] = readdirSync(bucket.directory).sort();
-  assert.equal(owner, `owner-${/_(\d+)\.tgz$/.exec(copy)?.[1]}`);
+  const [owner, copy = ""] = readdirSync(bucket.directory).sort();
+  assert.equal(owner, `0-owner-${/_(\d+)\.tgz$/.exec(copy)?.[1]}`);
   command("tar", "xzf", join(bucket.directory, copy), "-C", pods.dir);
   assert.match(command(process.execPath, DRUMLINE, "backup", "verify", join(pods.dir, "backup")), /^keyspace main: /m);
 }

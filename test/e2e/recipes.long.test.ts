@@ -4,7 +4,16 @@
  */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
@@ -133,10 +142,16 @@ test("a copy in a bucket is kept for 30 days, and is missed when it lapses", { s
   await assert.rejects(project.type(copy.replace("./data", "./nowhere")));
   assert.deepEqual(stored(), [expired, kept, first], "a backup that fails removes nothing");
 
+  const [owner = ""] = readdirSync(directory).sort();
+  assert.match(owner, /^0-owner-\d+$/, "it sorts before the copies");
+  // The name that the recipe of 0.6 gave it.
+  renameSync(join(directory, owner), join(directory, owner.slice(2)));
+
   const unit = readFileSync(join(ROOT, "deploy/offsite/drumline-offsite.service"), "utf8");
   await project.type((/^ExecStart=(.*)$/m.exec(unit)?.[1] ?? "").replace("/var/lib/drumline", "."));
   const after = stored();
   assert.deepEqual(after.slice(0, -1), [kept, first]);
+  assert.deepEqual(readdirSync(directory).sort(), [owner, ...after]);
   assert.equal(await project.type(alert), "");
 
   await project.type("npx drumline keyspace delete main --shards --yes --master ./data");
