@@ -24,7 +24,8 @@ export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
-  readonly #stalled = new Set<ShardId>();
+  /** The last event of each shard that has a replica with a trouble. */
+  readonly #stalled = new Map<ShardId, string>();
   #mode: Mode | undefined;
 
   /** Must be called at the end of a leadership. The next one reports only its own changes. */
@@ -90,15 +91,19 @@ export class EventDetector {
     return hostIds.map((hostId) => ({ kind: "acknowledgeLoss", hostIds: [hostId], acknowledged: true, reason, atMs }));
   }
 
-  /** One event when a shard gets a replica that does not keep up. Its replacement has events of its own. */
-  #stalls({ wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {
-    const stalled = shards.filter(({ troubles = [] }) => troubles.length > 0);
-    const news = stalled.filter(({ shardId }) => !this.#stalled.has(shardId)).slice(0, SHARDS_MAX);
+  /** One event when a shard gets a replica that does not keep up, or is damaged. Its replacement has events of its own. */
+  #stalls({ wallClockMs: atMs, image }: PlanView, { shards }: Plan): Command[] {
+    const stalled = shards
+      .filter(({ troubles = [] }) => troubles.length > 0)
+      .map(({ shardId, troubles = [] }) => {
+        const isDamaged = image.replicasOf(shardId).some(({ info }) => info?.trouble?.kind === "damaged");
+        return { shardId, event: isDamaged ? "shard.damaged" : "shard.stalled", text: troubles.join("; ") };
+      });
+    const news = stalled.filter(({ shardId, event }) => this.#stalled.get(shardId) !== event).slice(0, SHARDS_MAX);
     this.#stalled.clear();
-    for (const { shardId } of stalled) this.#stalled.add(shardId);
-    return news.map(({ shardId, troubles = [] }): Command => {
-      const about = { event: "shard.stalled", subject: `shard:${shardId}`, text: troubles.join("; ") };
-      return { kind: "appendEvent", severity: "warning", ...about, atMs };
+    for (const { shardId, event } of stalled) this.#stalled.set(shardId, event);
+    return news.map(({ shardId, event, text }): Command => {
+      return { kind: "appendEvent", severity: "warning", event, subject: `shard:${shardId}`, text, atMs };
     });
   }
 

@@ -175,18 +175,19 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 
 /**
  * True if the replica has been at fault for `downAfter`. The time as leader does not count for a slow one: if the load
- * of leading makes it slow, its successor would be slow next.
+ * of leading makes it slow, its successor would be slow next. Damage does not pass, so it gets no time.
  */
-function isOverdue(ctx: PlanContext, hostId: HostId, info: ClusterInfo, { kind }: ApplyTrouble): boolean {
+function isOverdue(ctx: PlanContext, hostId: HostId, info: ClusterInfo, { kind, servesOn }: ApplyTrouble): boolean {
+  if (kind === "damaged") return servesOn !== true;
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   if (!ctx.held(`stalled.${info.shardId}.${info.replicaId}`, ctx.view.config.timing.downMs)) return false;
   ctx.noteSick(hostId);
   return true;
 }
 
-/** True if the member applies nothing at the moment. A slow one does. */
+/** True if the member applies or serves nothing at the moment. A slow one does, and a damaged one that serves on. */
 export function standsStill({ trouble }: Pick<MemberFacts, "trouble">): boolean {
-  return trouble !== undefined && trouble.kind !== "slow";
+  return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
 }
 
 /** True if the member is within `catchUpEntries` of the leader's commit index. */
@@ -254,6 +255,11 @@ export function hasLostData({ lost, condition }: MemberFacts): boolean {
   return (
     lost && (condition === "wiped" || condition === "absent" || condition === "faulty" || condition === "diverged")
   );
+}
+
+/** True if the member may be removed before it has a successor. A damaged one votes, so ask the quorum guard, too. */
+export function isExpendable(member: MemberFacts): boolean {
+  return hasLostData(member) || (member.trouble?.kind === "damaged" && member.trouble.servesOn !== true);
 }
 
 export interface Held {

@@ -38,8 +38,12 @@ export class Health {
     this.#set("drumline_leaders", "Replicas that are leaders", sum(leads));
     const faulty = sum(({ fault }) => Number(fault !== ""));
     this.#set("drumline_replicas_faulty", "Replicas that stopped because of a fault", faulty);
-    const troubled = sum(({ working, trouble }) => Number(working && trouble !== undefined));
+    const troubled = sum(({ working, trouble }) =>
+      Number(working && trouble !== undefined && trouble.kind !== "damaged"),
+    );
     this.#set("drumline_replicas_stalled", "Replicas that run, but are stalled, slow or stuck", troubled);
+    const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
+    this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
     this.#set("drumline_replicas_resting", "Idle replicas that are quiesced", this.#parts.engine.hosts.resting);
     this.#set(
       "drumline_open_proposals",

@@ -237,7 +237,7 @@ export class StateWatches {
       if (silentMs > replica.electionTimeoutMs) {
         endAll(watched, notReady(replica, `has not heard from a leader for ${Math.round(silentMs)} ms`));
       }
-      if (replica.isStalled) endAll(watched, replica.stalledError());
+      if (replica.isStalled || replica.yields) endAll(watched, replica.stalledError());
       const { raft, rsm } = replica;
       if (rsm.applied !== watched.applied || (raft.quiesced && rsm.applied >= raft.commit)) watched.stillMs = nowMs;
       watched.applied = rsm.applied;

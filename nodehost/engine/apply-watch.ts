@@ -3,12 +3,14 @@
  * notice them, because their cores go on sending heartbeats and acknowledging entries. Needs no master.
  *
  * A replica that stands at an entry, or is often late, asks the other voters how far they are (applying/diagnosis.ts compares).
- * Healthy replicas send nothing, and the questions do not wake a quiesced shard.
+ * So does one whose state machine is damaged (applying/damage-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
  */
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
 import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { Damage } from "../rsm/index.js";
 import { type Hello, WIRE_VERSION_APPLY_QUERY } from "../transport/port.js";
+import { DamageCase } from "./applying/damage-case.js";
 import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
@@ -24,6 +26,8 @@ const SHY_MS_MAX = 3_600_000;
 
 interface Case {
   readonly diagnosis: Diagnosis;
+  /** Takes the place of the diagnosis once the state machine is damaged. */
+  damaged?: DamageCase;
   nextHandOverMs: TimeMs;
 }
 
@@ -56,9 +60,9 @@ export class ApplyWatch {
     if (hasAsked) this.#ports.transport.flush();
   }
 
-  /** `replica` is the addressee. */
+  /** `replica` is the addressee. A damaged one does not answer, because it does no better than any other. */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
-    if (!replica.serving) return;
+    if (!replica.serving || replica.rsm.damage !== undefined) return;
     const { env, transport } = this.#ports;
     const nowMs = env.now();
     const isShy = nowMs < (this.#shy.get(replica)?.untilMs ?? 0);
@@ -77,7 +81,8 @@ export class ApplyWatch {
   onAnswer(replica: Replica, answer: ApplyRespMessage): void {
     const { voters, lineage } = replica.raft.membership;
     if (!voters.has(answer.from) || answer.lineage !== lineage) return;
-    this.#cases.get(replica)?.diagnosis.onAnswer(answer.from, answer, this.#runningMs(this.#ports.env.now()));
+    const open = this.#cases.get(replica);
+    (open?.damaged ?? open?.diagnosis)?.onAnswer(answer.from, answer, this.#runningMs(this.#ports.env.now()));
   }
 
   /** Returns true if it has sent questions. */
@@ -86,6 +91,12 @@ export class ApplyWatch {
     if (!replica.serving) {
       this.#cases.delete(replica);
       return false;
+    }
+    const { damage } = replica.rsm;
+    if (damage !== undefined) {
+      this.#lookAtDamage(replica, open, damage, nowMs);
+      this.#ask(replica);
+      return true;
     }
     const symptoms = symptomsOf(replica, nowMs);
     diagnosis.update(symptoms, this.#runningMs(nowMs));
@@ -100,6 +111,37 @@ export class ApplyWatch {
     if (diagnosis.needsEvidence) this.#ask(replica);
     else if (!isSuspect(replica, nowMs)) this.#cases.delete(replica);
     return diagnosis.needsEvidence;
+  }
+
+  #lookAtDamage(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
+    const { shardId, replicaId, raft, rsm, trouble } = replica;
+    open.damaged ??= new DamageCase(rsm.applied, this.#runningMs(nowMs));
+    open.damaged.poll(damage, rsm.applied, this.#runningMs(nowMs));
+    if (damage.verdict === "undecided") return;
+    const isHalted = rsm.isHalted === true;
+    const servesOn = damage.verdict === "servesOn" && !isHalted;
+    const index = rsm.applied + (isHalted ? 1 : 0);
+    if (trouble?.servesOn !== servesOn) {
+      replica.setTrouble({
+        kind: "damaged",
+        index,
+        lastIndex: index,
+        canRestart: false,
+        damage: damage.what,
+        servesOn,
+      });
+      const what = servesOn ? "serves on, because no other voter is sound" : "serves no more calls, and only votes";
+      this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
+    } else if (isHalted) {
+      // It may have halted after it yielded. That ends the requests which still wait for it.
+      replica.setTrouble(trouble);
+    }
+    if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
+    open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
+    const sound = open.damaged.successors();
+    // A halted leader serves nothing, so even a damaged voter does better. A halted voter refuses the leadership.
+    const successors = sound.length > 0 ? sound : [...raft.membership.voters.keys()];
+    this.#ports.handovers.begin(replica, { lasts: () => replica.yields, successors, stepsDown: sound.length > 0 });
   }
 
   #tell(replica: Replica, trouble: ApplyTrouble | undefined): void {
@@ -147,7 +189,7 @@ export class ApplyWatch {
 }
 
 function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
-  return raft.commit > rsm.applied || applyDelay?.isOftenLate(nowMs) === true;
+  return raft.commit > rsm.applied || rsm.damage !== undefined || applyDelay?.isOftenLate(nowMs) === true;
 }
 
 function symptomsOf({ raft, rsm, applyDelay, lacksRoom }: Replica, nowMs: TimeMs): Symptoms {

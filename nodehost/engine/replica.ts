@@ -86,7 +86,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   fault = "";
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
   hold = "";
-  /** Set while the replica does not keep up with its shard. Only apply-watch.ts changes it. */
+  /** Set while the replica does not keep up with its shard, or is damaged. Only apply-watch.ts changes it. */
   trouble: ApplyTrouble | undefined;
   /** Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
@@ -191,8 +191,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.trouble?.kind === "stalled";
   }
 
+  /** True if its state machine is damaged, and leaves the calls to the other replicas. */
+  get yields(): boolean {
+    return this.trouble?.kind === "damaged" && this.trouble.servesOn !== true;
+  }
+
   get avoidsLeadership(): boolean {
-    return this.#isDrained || this.isStalled || this.trouble?.kind === "slow";
+    return this.#isDrained || this.isStalled || this.yields || this.trouble?.kind === "slow";
   }
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
@@ -250,11 +255,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   setTrouble(trouble: ApplyTrouble | undefined): void {
     this.trouble = trouble;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
-    if (this.isStalled) this.#requests?.abandonRemote(`${this.#name} is ${this.waiting}`);
+    if (this.isStalled || this.rsm.isHalted === true) this.#requests?.abandonRemote(`${this.#name} is ${this.waiting}`);
     this.ready();
   }
 
-  /** The error for callers who can turn to another replica, while this one is stalled. */
+  /** The error for callers who can turn to another replica, while this one is stalled or yields. */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
   }
@@ -283,7 +288,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     session?: EntrySession,
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
-    if (request.isRemote && this.isStalled) return this.stalledError();
+    if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
     const tracker = this.#tracker;
     const refusal =
       witnessRefusal(this.config, type) ??
@@ -302,11 +307,17 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   read(request: RequestState): OpError | undefined {
     const refusal = this.serving ? this.#tracker.readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
-    if (request.isRemote && this.isStalled) return this.stalledError();
+    if (this.trouble !== undefined && this.#isTurnedAway(request)) return this.stalledError();
     this.#tracker.reads.add(request);
     this.#asked = true;
     this.ready();
     return undefined;
+  }
+
+  /** A stall may end, so callers in this process wait for it. Entries that the machine does not see need no sound data. */
+  #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
+    if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
+    return isRemote && this.isStalled;
   }
 
   /**
@@ -421,6 +432,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   onRejected(sequence: number, _index: Index, code: SessionRefusal): void {
     this.#requests?.proposals.refuse(sequence, code);
+  }
+
+  /** The turn makes apply-watch.ts look at this replica. */
+  onDamaged(): void {
+    const { shardId, replicaId, rsm } = this;
+    this.#ports.logger.error({ shardId, replicaId, damage: rsm.damage?.what }, "the data of the replica is damaged");
+    this.ready();
   }
 
   onConfigChange(

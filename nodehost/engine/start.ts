@@ -279,6 +279,10 @@ class ReplicaLink implements RsmSink, ReaderOwner {
     this.replica?.onResult(sequence, index, result);
   }
 
+  onDamaged(): void {
+    this.replica?.onDamaged();
+  }
+
   onRejected(sequence: number, index: Index, code: SessionRefusal): void {
     this.replica?.onRejected(sequence, index, code);
   }

@@ -21,9 +21,8 @@ import { Executor } from "./run/executor.js";
 import { mayRun } from "./run/gate.js";
 import { publicNames } from "./run/method.js";
 import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
-import { commit, type ReplicaPort } from "./run/replica-port.js";
+import type { ReplicaPort } from "./run/replica-port.js";
 import { RunnerElection } from "./run/runner-election.js";
-import { encodeEntry } from "./state/outcome.js";
 import { isEffect } from "./state/task.js";
 import { Courier } from "./tasks/courier.js";
 import { Expirer } from "./tasks/expirer.js";
@@ -114,8 +113,6 @@ export class ObjectReplica {
       onStall: (stall) => effects.stalls.onAnnounced(stall),
       onTimer: (dueMs) => scheduler.onTimer(dueMs),
       onSent: (message) => courier.onSent(message),
-      // An entry makes the machine fail, so that an idle shard is repaired, too.
-      onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
       onMaintenanceDue: () => maintenance.job.wake(),
       onVersions: () => this.review(),
       onShardState: () => {

@@ -9,13 +9,16 @@
  * - Results are checked on every replica, not only where a caller waits, so that a broken machine fails alike
  * everywhere.
  * - An on-disk machine with a full disk is lost, not failed: its memory may hold part of the batch, its disk is intact.
+ * - An on-disk machine whose update meets damage is halted, not failed: its replica still stores entries and votes.
  */
 import { defined } from "../../shared/assert.js";
+import type { OpError } from "../../shared/errors.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";
+import { isDamage } from "./damage.js";
 import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
 import { applyConfigEntry } from "./members.js";
@@ -40,6 +43,9 @@ export class Applier {
   readonly checks = new StateChecks();
   /** An update found the disk full. The replica must be started again. */
   lacksRoom = false;
+  /** An update has met damage, so the machine's memory may hold part of a batch. */
+  isHalted = false;
+  readonly #halts: (damage: OpError) => boolean;
   readonly #options: RsmOptions;
   readonly #queue: ApplyQueue;
   #applied: Index = 0;
@@ -53,7 +59,9 @@ export class Applier {
   /** Estimated cost of one entry, to cut batches that would exceed the budget. */
   #entryCostMs = 0;
 
-  constructor(options: RsmOptions) {
+  /** `halts` is told of damage that an update has met. If it returns false, the machine fails. */
+  constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
+    this.#halts = halts;
     this.#options = options;
     this.#queue = new ApplyQueue(options.crc32);
     this.#membership = options.membership;
@@ -106,9 +114,17 @@ export class Applier {
 
   restoredTo(meta: SnapshotMeta): void {
     this.#queue.dropTo(meta.index);
+    this.isHalted = false;
     this.#applied = meta.index;
     this.#appliedTerm = meta.term;
     this.#membership = meta.membership;
+  }
+
+  /** Halts the machine if this error of it is damage, and its replica can go on without it. */
+  haltsFor(error: unknown): boolean {
+    if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
+    this.isHalted = true;
+    return true;
   }
 
   /** Records the failure and returns it. Only the first failure is kept. */
@@ -122,7 +138,7 @@ export class Applier {
     const { now } = this.#options;
     // Most replicas of a turn have nothing to apply, and reading the clock costs more than the rest of this call.
     const deadline = this.#queue.peek() === undefined ? 0 : now() + budgetMs;
-    while (!this.#stopped) {
+    while (!this.#stopped && !this.isHalted) {
       const entry = this.#queue.peek();
       if (entry === undefined) {
         const { damage } = this.#queue;
@@ -236,6 +252,7 @@ export class Applier {
       async (error: unknown) => {
         const isFull = this.disk !== undefined && (await saysNoRoom(error));
         this.#updating = undefined;
+        if (this.haltsFor(error)) return;
         this.lacksRoom = isFull;
         if (isFull) this.#options.noRoom?.();
         const lost = isFull ? new MachineLost() : error;

@@ -3,6 +3,7 @@
 export type { Compression } from "../../shared/types/replica-config.js";
 export { Background } from "./background.js";
 export { createMachine, missingMethods } from "./create-machine.js";
+export { type Damage, isDamage } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, kindRefusal } from "./members.js";
 export { EntryFailure, FirstResults, failureText, resultsProblem } from "./results.js";

@@ -8,7 +8,7 @@
  * - `applied`, `membership` and the sessions change together, so that a snapshot has those of its index (P33, P36).
  * - A memory machine is not updated during a save, and no machine during a restore.
  * - The snapshot of an on-disk machine is written only after the machine is synced up to its index.
- * - Nothing runs after a MachineFailure.
+ * - Nothing runs after a MachineFailure. A halted machine is neither read, saved nor synced.
  */
 import { assert } from "../../shared/assert.js";
 import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
@@ -17,6 +17,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { Applier } from "./apply.js";
+import { Damage, isDamage } from "./damage.js";
 import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
@@ -48,6 +49,7 @@ const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
   queries = 0;
+  damage: Damage | undefined;
   readonly #options: RsmOptions;
   readonly #applier: Applier;
   readonly #disk: DiskMachine | undefined;
@@ -65,7 +67,11 @@ export class Rsm implements ReplicaStateMachine {
 
   constructor(options: RsmOptions) {
     this.#options = options;
-    this.#applier = new Applier(options);
+    this.#applier = new Applier(options, (error) => {
+      this.noteDamage(error);
+      // Nobody needs the vote of a shard's only voter, and its callers get a clear error from a fenced replica.
+      return this.#hasOtherVoter;
+    });
     const { machine: owned, store } = options;
     const { disk } = this.#applier;
     if (owned.kind === "onDisk" && disk !== undefined) this.#disk = new DiskMachine(owned.machine, disk, store);
@@ -103,6 +109,10 @@ export class Rsm implements ReplicaStateMachine {
     return this.#restoreLacksRoom || this.#applier.lacksRoom;
   }
 
+  get isHalted(): boolean {
+    return this.#applier.isHalted;
+  }
+
   get updatingTo(): Index {
     return this.#applier.updatingTo;
   }
@@ -129,6 +139,25 @@ export class Rsm implements ReplicaStateMachine {
       throw isOpError(error) ? error : failure;
     }
     if (found.snapshot !== undefined) await this.#restore(found.snapshot, signal, {});
+    const { kind, machine } = this.#options.machine;
+    if (kind === "onDisk") machine.reportDamageTo?.((error) => this.noteDamage(error).errorFor(error));
+  }
+
+  noteDamage(error: OpError): Damage {
+    if (this.damage !== undefined) return this.damage;
+    this.damage = new Damage(error, this.#hasOtherVoter);
+    this.#options.sink.onDamaged?.();
+    return this.damage;
+  }
+
+  get #hasOtherVoter(): boolean {
+    const { voters } = this.membership;
+    return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
+  }
+
+  /** Throws the error of a call of the machine, after it has recorded damage. */
+  #rethrow(error: unknown): never {
+    throw isDamage(error) ? this.noteDamage(error).errorFor(error) : error;
   }
 
   enqueue(blocks: readonly EntryBlock[]): void {
@@ -147,13 +176,20 @@ export class Rsm implements ReplicaStateMachine {
 
   lookup(query: unknown): unknown {
     this.#refuseIfDown();
+    if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
     if (this.#restoring) throw new OpError("DL_ERR_SHARD_NOT_READY", "a snapshot is being restored");
     const { kind, machine } = this.#options.machine;
     const updating = this.#applier.updating;
     // A memory machine is not queried during an update: the query waits for its end.
     if (kind !== "memory" || updating === undefined) {
       this.queries += 1;
-      return machine.lookup(query);
+      try {
+        const answer = machine.lookup(query);
+        // Machines in memory are spared a second promise.
+        return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
+      } catch (error) {
+        this.#rethrow(error);
+      }
     }
     return updating.then(
       () => this.lookup(query),
@@ -170,6 +206,8 @@ export class Rsm implements ReplicaStateMachine {
       this.#saving = job;
       try {
         return await this.#save(job, again);
+      } catch (error) {
+        this.#rethrow(error);
       } finally {
         this.#saving = undefined;
       }
@@ -178,7 +216,7 @@ export class Rsm implements ReplicaStateMachine {
 
   async sync(): Promise<void> {
     this.#refuseIfDown();
-    if (!this.#restoring) await this.#syncDisk();
+    if (!this.#restoring && !this.isHalted) await this.#syncDisk();
   }
 
   async streamSnapshot(signal: AbortSignal, isUrgent = false): Promise<SnapshotStream> {
@@ -222,7 +260,7 @@ export class Rsm implements ReplicaStateMachine {
   hash(): string | undefined {
     const down = this.#closing !== undefined || this.#applier.failure !== undefined;
     if (down || this.#restoring || this.#applier.updating !== undefined) return undefined;
-    if (this.#behindDisk) return undefined;
+    if (this.#behindDisk || this.isHalted) return undefined;
     const { applied } = this;
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
     // A caller that polls a busy replica would otherwise pile up passes over the whole state.
@@ -279,6 +317,7 @@ export class Rsm implements ReplicaStateMachine {
     try {
       await this.#settled();
       this.#refuseIfDown();
+      if (this.damage !== undefined && this.isHalted) throw this.damage.refusal();
       job.signal.throwIfAborted();
       const index = this.applied;
       if (index <= this.#snapshotIndex && !again) throw new OpError("DL_ERR_NO_SNAPSHOT", `applied index is ${index}`);
@@ -345,7 +384,7 @@ export class Rsm implements ReplicaStateMachine {
     } catch (error) {
       // A full disk may have space again later. After any other error the machine's durable state is unknown.
       if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
-      if (error instanceof MachineLost) throw error;
+      if (error instanceof MachineLost || this.#applier.haltsFor(error)) throw error;
       throw this.#applier.fail(this.applied, `the machine cannot be synced: ${errorText(error)}`);
     }
   }
@@ -368,13 +407,22 @@ export class Rsm implements ReplicaStateMachine {
     try {
       await this.#settled();
       this.#refuseIfDown();
+      if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
       // The machine's state is ahead of the applied membership and sessions, so they would not match in a snapshot.
       if (this.#behindDisk) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being walked through");
       const header = { ...this.#newHeader(), disk: this.#diskFacts(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;
-      return new MachineStream({ crc32, header, sessions, machine, prepared: machine.prepareSnapshot() });
+      const saveSnapshot: Streamed["saveSnapshot"] = async (...args) => {
+        try {
+          await machine.saveSnapshot(...args);
+        } catch (error) {
+          this.#rethrow(error);
+        }
+      };
+      const prepared = machine.prepareSnapshot();
+      return new MachineStream({ crc32, header, sessions, machine: { ...machine, saveSnapshot }, prepared });
     } finally {
       release();
     }
@@ -442,6 +490,10 @@ export class Rsm implements ReplicaStateMachine {
   #throwFailure(): void {
     const failure: MachineFailure | undefined = this.#applier.failure;
     if (failure !== undefined) throw failure;
+  }
+
+  #refuseIfDamaged(damage: Damage): void {
+    if (damage.verdict === "yields" || this.isHalted) throw damage.refusal();
   }
 
   #refuseIfDown(): void {

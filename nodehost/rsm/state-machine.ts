@@ -4,10 +4,13 @@
  * Contract for all kinds: `update` is deterministic: the same entries in the same order give the same results and state
  * on every replica. So it must not use the clock, randomness, or an iteration order that depends on I/O. `cmd` is a
  * view that is valid during the call only. An error thrown by `update` fences this replica, except a full disk of an
- * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state.
+ * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state. An on-disk machine that
+ * finds its data damaged throws an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only votes, until it is
+ * replaced.
  */
 
 import type { Env } from "../../shared/env/env.js";
+import type { OpError } from "../../shared/errors.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -180,6 +183,11 @@ export interface OnDiskStateMachine {
   readonly pieceBytes?: number;
   /** Called before `open`, so that Drumline's own machines can log a long start. @internal */
   useHostEnv?(env: Pick<Env, "logger" | "now">): void;
+  /**
+   * Called after `open`, for a machine that is also read without `lookup`. It calls `report` with the error of each read
+   * that meets damage, and throws the returned error instead. @internal
+   */
+  reportDamageTo?(report: (error: OpError) => OpError): void;
 }
 
 /** The disk space of an on-disk machine. */

@@ -14,6 +14,7 @@ import type { ConfigChange, Membership } from "../../shared/types/membership.js"
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { Background } from "./background.js";
+import type { Damage } from "./damage.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
@@ -49,6 +50,8 @@ export interface RsmSink {
     key: RequestKey,
     refusal: string | undefined,
   ): void;
+  /** The machine's data was found damaged. Called once, and not only during `run`. */
+  onDamaged?(): void;
 }
 
 export interface RsmOptions {
@@ -142,6 +145,12 @@ export interface ReplicaStateMachine {
    * its directory with that instance, and a machine in a worker perhaps its blocked thread.
    */
   readonly isReplaceable?: boolean;
+  /** Set once the machine's data was found damaged. */
+  readonly damage?: Damage | undefined;
+  /** True if an update has met damage. Nothing is applied or read any more, unless a snapshot replaces the state. */
+  readonly isHalted?: boolean;
+  /** Records damage that a check has found. Absent on a witness. */
+  noteDamage?(error: OpError): void;
   /** Totals since the replica was started: size of the enqueued entries, and queries. */
   readonly enqueuedBytes: number;
   readonly queries: number;

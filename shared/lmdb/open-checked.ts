@@ -23,8 +23,7 @@ export interface CheckedLmdb {
   readonly bytes: number;
   /** The last process did not close it, so the caller should compare the content with its stored sums. */
   readonly isUnclean: boolean;
-  /** With `isSuspect`, the next start verifies it as after a crash. */
-  close(isSuspect?: boolean): Promise<void>;
+  close(): Promise<void>;
 }
 
 /** Runs the rewrites of files that share a disk. A rewrite whose signal is aborted need not wait, since it copies nothing. */
@@ -56,9 +55,9 @@ export async function openCheckedLmdb<T>(
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();
-  const close = async (isSuspect = false): Promise<void> => {
+  const close = async (): Promise<void> => {
     await db.close();
-    if (!isSuspect) await rm(mark, { force: true });
+    await rm(mark, { force: true });
   };
   try {
     const result = await read({

@@ -47,7 +47,7 @@ export interface ClusterInfo {
    * them.
    */
   readonly load?: ShardLoad | undefined;
-  /** Set while the replica runs and does not keep up with its shard. Hosts before 0.4 do not report it. */
+  /** Set while the replica runs and does not keep up with its shard, or is damaged. Hosts before 0.4 do not report it. */
   readonly trouble?: ApplyTrouble | undefined;
   /** Set for every running replica of objects. Hosts before 0.4 do not report it. */
   readonly split?: SplitReport | undefined;
@@ -74,24 +74,30 @@ export interface ChildSlots {
   readonly firstSlot: number;
 }
 
-/** Why a replica that runs does not apply the entries of its shard in time. */
+/** Why a replica that runs does not apply the entries of its shard in time, or should not serve it. */
 export interface ApplyTrouble {
   /**
    * - stalled: for some seconds it has stood at an entry that another voter has applied.
    * - slow: its entries keep waiting much longer than those of another voter.
    * - stuck: for some seconds it has stood at an entry, and is not known to be at fault. The command may hang on all
    *   replicas, or a snapshot may hold up the leader.
+   * - damaged: data of its state machine does not have its checksum. Its log is sound, so it goes on voting.
    */
-  readonly kind: "stalled" | "slow" | "stuck";
+  readonly kind: "stalled" | "slow" | "stuck" | "damaged";
   /** The first and the last entry of the update at which the trouble began. They differ for a batch. */
   readonly index: Index;
   readonly lastIndex: Index;
   /** The host can restart the replica with a new state machine, without waiting for the old machine. */
   readonly canRestart: boolean;
+  /** Only if damaged: what was found, with the name of the file. */
+  readonly damage?: string;
+  /** Only if damaged: true while no other voter is sound, so that it serves what it can read. */
+  readonly servesOn?: boolean;
 }
 
 /** Continues "the replica is …". */
-export function troubleText({ kind, index, lastIndex }: ApplyTrouble): string {
+export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
+  if (kind === "damaged") return `damaged (${damage})${servesOn ? ", and serves on: no other voter is sound" : ""}`;
   const entries = lastIndex > index ? `entries ${index} to ${lastIndex}` : `entry ${index}`;
   if (kind === "stalled") return `stalled at ${entries}, which another voter has applied`;
   if (kind === "slow") return "slow: it applies entries much later than another voter";

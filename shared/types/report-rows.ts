@@ -27,6 +27,7 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
     was.fault === row.fault &&
     was.waiting === row.waiting &&
     was.trouble?.kind === row.trouble?.kind &&
+    was.trouble?.servesOn === row.trouble?.servesOn &&
     was.split?.splitId === row.split?.splitId &&
     was.split?.phase === row.split?.phase &&
     was.app === row.app &&

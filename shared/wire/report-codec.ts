@@ -326,12 +326,13 @@ export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] 
 
 /** A kind of a later version is read as "stuck", for which masters replace nothing. */
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
-  return {
-    kind: m.kind === "stalled" || m.kind === "slow" ? m.kind : "stuck",
+  const trouble: ApplyTrouble = {
+    kind: m.kind === "stalled" || m.kind === "slow" || m.kind === "damaged" ? m.kind : "stuck",
     index: uint(m.index, "index"),
     lastIndex: uint(m.lastIndex, "lastIndex"),
     canRestart: m.canRestart ?? false,
   };
+  return trouble.kind === "damaged" ? { ...trouble, damage: m.damage ?? "", servesOn: m.servesOn ?? false } : trouble;
 }
 
 /** Decodes the load of a shard, as hosts report it and as masters forward it to clients. */

@@ -51,9 +51,9 @@ export class SimLmdb {
       const isUnclean = file.isInUse;
       file.isInUse = true;
       const db = new Database(file, process);
-      const close = async (isSuspect = false): Promise<void> => {
+      const close = async (): Promise<void> => {
         await db.close();
-        file.isInUse = isSuspect;
+        file.isInUse = false;
       };
       const opened = { directory, file: `${directory}/data.mdb`, bytes: 0, isUnclean, close };
       return await read({ ...opened, db: db as unknown as CheckedLmdb["db"] });

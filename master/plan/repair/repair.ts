@@ -20,7 +20,7 @@ import {
   spreadCost,
   whyUnfit,
 } from "../placement/placement.js";
-import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hostsHolding, isExpendable, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
@@ -176,7 +176,7 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const isPatient = victim?.live === true && victim.trouble === undefined;
     const placement = placeFirst(ctx, facts, { ...request, isPatient, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
-    if (!placement.temporary && victim?.trouble !== undefined) {
+    if (!placement.temporary && victim?.trouble !== undefined && victim.trouble.kind !== "damaged") {
       const { action, text } = restartInPlace(ctx, facts, victim);
       return { ...placement, reason: `${placement.reason}; ${text}`, instead: action };
     }
@@ -209,7 +209,7 @@ function surplusOf({ readers, nonVotings }: ShardFacts): readonly MemberFacts[] 
  * again. A voter on a silent host stays, because it may return with its data.
  */
 function makesRoom(facts: ShardFacts, victim: MemberFacts | undefined): boolean {
-  if (victim === undefined || !hasLostData(victim)) return false;
+  if (victim === undefined || !isExpendable(victim)) return false;
   return guardStep(facts, { kind: "remove", replicaId: victim.replicaId }) === undefined;
 }
 

@@ -1,7 +1,8 @@
 /**
  * Replicas that run and do not keep up with their shards (`ApplyTrouble`). Such a replica still votes and stores entries,
  * so it counts towards the quorum and for a recovery. It gets no leadership. After `downAfter` it has to leave, like a
- * replica on a drained host: its successor is added and promoted first.
+ * replica on a drained host: its successor is added and promoted first. A damaged replica has to leave at once, and
+ * makes room for its successor if no other host is free (`makesRoom` in repair.ts).
  *
  * Invariants (M12):
  * - A replica is replaced only if another voter does better. A command that hangs on all replicas changes nothing.
@@ -29,7 +30,9 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
 
 /** When a member with a trouble has to leave; "" if there is none, or it is leaving already. */
 export function graceText(ctx: PlanContext, facts: ShardFacts | undefined): string {
-  const isWaitedFor = facts?.members.some(({ trouble, leaving }) => trouble && trouble.kind !== "stuck" && !leaving);
+  const isWaitedFor = facts?.members.some(
+    ({ trouble, leaving }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && !leaving,
+  );
   return isWaitedFor ? `it is replaced if that lasts ${durationText(ctx.view.config.timing.downMs)}` : "";
 }
 

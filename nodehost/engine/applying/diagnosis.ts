@@ -1,6 +1,6 @@
 /**
  * Decides what is wrong with a replica that has not applied its committed entries, by comparing it with the other
- * voters. `ApplyTrouble` describes the three results.
+ * voters. `ApplyTrouble` describes the results. Damage is the matter of damage-case.ts.
  *
  * Invariants:
  * - A replica is stalled or slow only on the evidence of a voter that does better. If all replicas hang at one entry,
@@ -24,7 +24,7 @@ const STUCK_MS = 5_000;
 const SLOW_FACTOR = 4;
 /** A slow replica counts as well after this time without a late entry, because an idle one gives no evidence. */
 const SLOW_FORGET_MS = 10_000;
-const ANSWER_LIFE_MS = 3_000;
+export const ANSWER_LIFE_MS = 3_000;
 
 /** What another voter said about itself. */
 export interface VoterProgress {

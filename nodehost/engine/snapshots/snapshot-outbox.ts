@@ -11,6 +11,7 @@ import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { targetOf } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore, SnapshotRequest } from "../../raft/types.js";
+import { isDamage } from "../../rsm/index.js";
 import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
@@ -37,7 +38,7 @@ interface Sending {
   readonly meter: CopyMeter;
 }
 
-/** The receiver had no room for the last snapshots. */
+/** The receiver had no room for the last snapshots, or the state machine is damaged. */
 interface Backoff {
   readonly timeouts: number;
   readonly untilMs: TimeMs;
@@ -112,9 +113,12 @@ export class SnapshotOutbox {
       },
       (error: unknown) => {
         this.pins.delete(to);
-        if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#backOff(to, backoff);
+        const { damage, onDisk } = this.#replica.rsm;
+        const isFull = isOpError(error) && error.code === "DL_ERR_DISK_FULL";
+        if (isFull || damage !== undefined) this.#backOff(to, backoff);
         this.#failed(to, sending.index, error);
-        if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#damaged(newest, errorText(error));
+        // An on-disk machine streams its own data, and no file.
+        if (isDamage(error) && !onDisk) this.#damaged(newest, errorText(error));
       },
     );
   }

@@ -65,7 +65,11 @@ export class Reads {
     if (ended !== undefined) await ended;
     const find = (): T => {
       this.#checkReadable(work);
-      return this.#sound(read(this.#replica.machine));
+      const { machine } = this.#replica;
+      const { damagedReads } = machine;
+      const answer = read(machine);
+      machine.checkSound(damagedReads);
+      return answer;
     };
     return options.lookUp === undefined ? find() : options.lookUp(find);
   }
@@ -73,18 +77,12 @@ export class Reads {
   /** Runs a query that has had its read point. */
   answer(query: Admitted, arrivedMs: number): ObjectAnswer {
     this.#checkReadable("query");
-    return this.#sound(this.#query("query", query, arrivedMs));
+    return this.#query("query", query, arrivedMs);
   }
 
   #checkReadable(work: Work): void {
     this.#replica.checkReadable();
     checkStillRuns(work, this.#replica.machine);
-  }
-
-  /** The application may have caught the error of a damaged row. */
-  #sound<T>(answer: T): T {
-    this.#replica.machine.checkSound();
-    return answer;
   }
 
   #query(work: Work, { call, method, isDecided }: Admitted, arrivedMs = this.#replica.env.now()): ObjectAnswer {
@@ -97,7 +95,10 @@ export class Reads {
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
     checkNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
+    const { damagedReads } = machine;
     const { answer } = application.run(method, call, subject);
+    // The application may have caught the error of a damaged row.
+    machine.checkSound(damagedReads);
     counters.count(method, call.key, answer.kind, env.now() - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
     const result = resultOf(answer, machine.index);

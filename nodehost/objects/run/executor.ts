@@ -319,13 +319,15 @@ export class Executor {
 
   /** An outcome must not rest on a read of a damaged table, even if the command has caught the error. */
   #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
+    const { machine } = this.#replica;
+    const { damagedReads } = machine;
     let group: Group | undefined;
     try {
       group = this.#runQueue(queue, now, endMs);
-      this.#replica.machine.checkSound();
+      machine.checkSound(damagedReads);
       return group;
     } catch (error) {
-      if (!isOpError(error) || error.code !== "DL_ERR_LOGDB_CORRUPT") throw error;
+      if (!isOpError(error) || machine.damagedReads === damagedReads) throw error;
       for (const pending of group?.calls ?? []) this.#settle(pending, error);
       this.#refuseWaiting(queue, error);
       return undefined;

@@ -149,7 +149,9 @@ test("a record that is missing after a crash is found at the start, and a clean 
   const clean = await opened(t, directory);
   await assert.rejects(contentOf(clean), { code: "DL_ERR_LOGDB_CORRUPT" }, "no snapshot spreads the loss");
   await clean.close();
-  assert.ok(existsSync(join(directory, "in-use")));
+  const mark = join(directory, "in-use");
+  assert.ok(!existsSync(mark), "a replica that has served on starts again");
+  writeFileSync(mark, "");
   await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
 });
 
@@ -178,7 +180,7 @@ test("a damaged page of a table is an error after a crash, and does not end the 
   }
 });
 
-test("a damaged row fences its replica, and a command that catches the error runs again elsewhere", async (t) => {
+test("a damaged row makes its replica yield, and a command that catches the error runs again elsewhere", async (t) => {
   // The log stays whole: a snapshot from the leader would replace the damaged row.
   const objects = await ObjectHosts.open(t, Note, "disk", { snapshotEntries: 10_000 });
   await objects.call("a", "write", "a precious text");
@@ -195,6 +197,53 @@ test("a damaged row fences its replica, and a command that catches the error run
   });
   await objects.call("a", "copy");
   assert.equal(await objects.call("a", "read"), "a precious text");
-  const fault = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true }).fault;
-  await eventually("the replica is fenced", () => /checksum/.test(fault()));
+  const info = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true });
+  assert.match(info().trouble?.damage ?? "", /data.mdb: a record does not have its checksum/);
+  assert.deepEqual([info().fault, info().isLeader, info().trouble?.servesOn], ["", false, false]);
+  assert.throws(() => objects.hosts.host(0).staleRead(2, () => 1), { code: "DL_ERR_SHARD_NOT_READY" });
+});
+
+test("a replica whose entries meet damage applies no more, and goes on voting", async (t) => {
+  const objects = await ObjectHosts.open(t, Note, "disk", { snapshotEntries: 10_000 });
+  await objects.call("a", "write", "a precious text", 0);
+  await objects.settle([2]);
+  await objects.stop(0);
+  const file = objects.tableFile(0, 2);
+  writeFileSync(file, readFileSync(file, "latin1").replaceAll("a precious text", "a damaged text!"), "latin1");
+  await objects.restart(0);
+  await objects.call("a", "write", "second", 0);
+  const info = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true });
+  await eventually("the damage is reported", () => info().trouble?.kind === "damaged");
+  const { applied } = info();
+  await objects.stop(1);
+  await objects.call("a", "write", "third", 0);
+  assert.equal(await objects.call("a", "read"), "third");
+  assert.deepEqual([info().fault, info().applied], ["", applied]);
+});
+
+test("a read that meets damage fails alone, and a change that meets it is never written", async (t) => {
+  const directory = await tempDir();
+  const first = await opened(t, directory);
+  const shards = new ObjectShards([Note]);
+  shards.away.add(2);
+  const update = t.mock.method(shards.machine(), "update");
+  const entries = () => update.mock.calls.flatMap((call) => call.arguments[0]);
+  for (const key of ["a", "b"]) await shards.call(key, "write", [`the text of ${key}`, 0]);
+  await first.update(entries());
+  await first.sync();
+  const copy = await tempDir();
+  const file = join(copy, "data.mdb");
+  writeFileSync(
+    file,
+    readFileSync(join(directory, "data.mdb"), "latin1").replaceAll("text of a", "test of a"),
+    "latin1",
+  );
+  const machine = await opened(t, copy);
+  const find = (key: string) => () => machine.lookup(() => machine.find("note", key)?.key);
+  assert.throws(find("a"), { code: "DL_ERR_LOGDB_CORRUPT" });
+  assert.equal(find("b")(), "b");
+  await shards.call("a", "write", ["more", 0]);
+  assert.throws(() => machine.update(entries().filter(({ index }) => index > first.index)), /checksum/);
+  assert.throws(find("b"), { code: "DL_ERR_LOGDB_CORRUPT" });
+  await assert.rejects(machine.sync(), { code: "DL_ERR_LOGDB_CORRUPT" });
 });

@@ -2,11 +2,11 @@
  * The state machine of an object shard with its tables on disk. It applies the same entries and writes the same
  * snapshots as in memory. Answers, alarms and messages stay in memory, and a third table has a copy of them.
  *
- * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. Once a read has
- * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
+ * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. A read that meets
+ * damage fails its own call. Once a change has met damage, the state in memory is neither read nor written any more.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isDiskFull } from "../../../shared/errors.js";
+import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
@@ -48,6 +48,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #hasTables = true;
   /** Snapshots that are prepared and not saved yet. They read the file, so it must stay open. */
   #openViews = 0;
+  #report: ((error: OpError) => OpError) | undefined;
+  /** The last read that has met damage: what it found, and what it threw. */
+  #damaged: { readonly reads: number; readonly found: OpError; readonly thrown: OpError } | undefined;
+  /** Set once a change has met damage. */
+  #broken: OpError | undefined;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
     super(replicaId, definitions, options);
@@ -72,6 +77,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#env = env;
   }
 
+  reportDamageTo(report: (error: OpError) => OpError): void {
+    this.#report = report;
+  }
+
   async open(signal: AbortSignal): Promise<number> {
     this.#disk = await this.#openStore(lmdbOpener({ inTurn: this.#options.inTurn, signal, env: this.#env }));
     const { tables, mirror } = this.#openTables();
@@ -84,7 +93,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
-    const results = this.applyAll(entries);
+    const results = this.#change(() => this.applyAll(entries));
     // `sync` writes again, and gets the error there.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
     if (disk.changedBytes < WRITE_BYTES) return results;
@@ -98,13 +107,34 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return results;
   }
 
-  override checkSound(): void {
+  /** A change that meets damage is left half done. */
+  #change<T>(change: () => T): T {
+    const before = this.#damaged;
+    try {
+      const result = change();
+      this.checkSound(before?.reads ?? 0);
+      return result;
+    } catch (error) {
+      if (this.#damaged !== before) this.#broken = this.#damaged?.found;
+      throw this.#broken ?? error;
+    }
+  }
+
+  override get damagedReads(): number {
+    return this.#damaged?.reads ?? 0;
+  }
+
+  override checkSound(damagedReads: number): void {
+    if (this.#damaged !== undefined && this.#damaged.reads > damagedReads) throw this.#damaged.thrown;
     this.#sound();
   }
 
   override lookup(query: unknown): unknown {
     this.#sound();
-    return super.lookup(query);
+    const { damagedReads } = this;
+    const answer = super.lookup(query);
+    this.checkSound(damagedReads);
+    return answer;
   }
 
   override prepareSnapshot(): MachineView {
@@ -128,6 +158,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     await this.#writing?.catch(() => {});
     this.#mirror = undefined;
+    this.#broken = undefined;
     this.clear();
     await this.#sound().clear();
     const { disk, tables, mirror } = this.#openTables();
@@ -148,7 +179,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   #openStore(open: OpenLmdb): Promise<DiskStore> {
     const { directory, cache, openLmdb = open } = this.#options;
-    return DiskStore.open(directory, cache, () => this.listener?.onDamaged(), openLmdb);
+    return DiskStore.open(directory, cache, (found) => this.#onDamage(found), openLmdb);
+  }
+
+  #onDamage(found: OpError): OpError {
+    this.#damaged = { reads: this.damagedReads + 1, found, thrown: this.#report?.(found) ?? found };
+    return this.#damaged.thrown;
   }
 
   #openTables(): Opened {
@@ -159,7 +195,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   #sound(): DiskStore {
     if (this.#disk === undefined) throw new Error("the store of objects is not open");
-    if (this.#disk.damage !== undefined) throw this.#disk.damage;
+    if (this.#broken !== undefined) throw this.#broken;
     return this.#disk;
   }
 
@@ -183,7 +219,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     let index = 0;
     await disk.write(true, () => {
       index = this.index;
-      mirror.update(this.smallParts());
+      this.#change(() => mirror.update(this.smallParts()));
     });
     if (!this.#hasTables && this.#openViews === 0 && disk.isMostlyFree) await this.#replaceFile(disk);
     this.#durableIndex = index;

@@ -119,8 +119,6 @@ export interface MachineListener extends TaskListener {
   onRestored(): void;
   /** Called when an entry has frozen, thawed, retired or resumed the shard. */
   onShardState(): void;
-  /** Called when a read has found the disk damaged. The machine fails at the next entry. */
-  onDamaged(): void;
   onClosed(): void;
 }
 
@@ -551,8 +549,13 @@ export abstract class ShardMachine {
     return new ShardData(tables, listener, shardSupports(level, "rowVersions"));
   }
 
-  /** Throws DL_ERR_LOGDB_CORRUPT once a read has found a table damaged. */
-  checkSound(): void {}
+  /** The number of reads that have met damage on disk. */
+  get damagedReads(): number {
+    return 0;
+  }
+
+  /** Throws the error of the last such read, if there was one since `damagedReads` had this value. */
+  checkSound(_damagedReads: number): void {}
 
   /** A query is a function of the same process, which runs while the state may be read. */
   lookup(query: unknown): unknown {

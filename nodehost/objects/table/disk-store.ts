@@ -22,7 +22,7 @@ import {
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { DiskTable, type Totals } from "./disk-table.js";
 import type { ValueKind } from "./port.js";
-import { nameOf, Records } from "./records.js";
+import { nameOf, type OnDamage, Records } from "./records.js";
 import type { SlotCache } from "./slot-cache.js";
 
 const VERSION = 1;
@@ -55,7 +55,7 @@ export class DiskStore {
   #stored: readonly Totals[] = [];
   #tables: OpenTable[] = [];
 
-  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: () => void) {
+  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: OnDamage) {
     this.#lmdb = lmdb;
     this.#writer = new LmdbWriter(lmdb.directory);
     this.#records = new Records(lmdb, onDamage);
@@ -63,7 +63,7 @@ export class DiskStore {
   }
 
   /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void, open = lmdbOpener({})): Promise<DiskStore> {
+  static open(directory: string, cache: SlotCache, onDamage: OnDamage, open = lmdbOpener({})): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();
@@ -89,10 +89,6 @@ export class DiskStore {
   /** True if the next `open` would rewrite the file. */
   get isMostlyFree(): boolean {
     return isMostlyFree(this.#lmdb.db);
-  }
-
-  get damage(): OpError | undefined {
-    return this.#records.damage;
   }
 
   get changedBytes(): number {

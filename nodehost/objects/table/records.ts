@@ -6,7 +6,7 @@
  *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
  *   value  u32 CRC of the key and the rest, i32 hash of the entry; for a long name u32 length and the name; the body
  *
- * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, and remembered in `damage`.
+ * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, through `OnDamage`.
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
@@ -103,25 +103,22 @@ function keyOf(name: Buffer): Buffer {
   return Buffer.concat([name.subarray(0, NAME_BYTES), digest.subarray(0, DIGEST_BYTES)]);
 }
 
+/** Gets the error of each read that meets damage, and returns the error to throw. */
+export type OnDamage = (error: OpError) => OpError;
+
 export class Records {
   readonly #lmdb: CheckedLmdb;
-  readonly #onDamage: () => void;
+  readonly #onDamage: OnDamage;
   readonly #prefetches = new Set<Promise<unknown>>();
-  #damage: OpError | undefined;
   #isClosed = false;
   /** The highest key that LMDB has or is about to get; undefined unless it is being filled. */
   #highest: Buffer | undefined;
   /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
   areDiscarded = false;
 
-  constructor(lmdb: CheckedLmdb, onDamage: () => void) {
+  constructor(lmdb: CheckedLmdb, onDamage: OnDamage) {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
-  }
-
-  /** The first damage that a read has found. */
-  get damage(): OpError | undefined {
-    return this.#damage;
   }
 
   get(name: Buffer): StoredRecord | undefined {
@@ -208,15 +205,12 @@ export class Records {
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all(this.#prefetches);
-    await this.#lmdb.close(this.#damage !== undefined);
+    await this.#lmdb.close();
   }
 
   /** Returns the error to throw. */
   damaged(what: string): OpError {
-    if (this.#damage !== undefined) return this.#damage;
-    this.#damage = new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" });
-    this.#onDamage();
-    return this.#damage;
+    return this.#onDamage(new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" }));
   }
 
   /** Long names with the same beginning are neighbours in the order of their digests, so they are sorted here. */

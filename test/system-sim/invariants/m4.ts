@@ -1,6 +1,6 @@
 /**
  * M4: a new voter was a non-voting member that has caught up. A voter is removed only if the remaining voters are as
- * many as specified, if its data is lost for good (its own host may be the only place for its replacement), or if it
+ * many as specified, if its data is damaged or lost for good (its own host may be the only place for its replacement), or if it
  * does not work and its successor is live and caught up (M9).
  */
 import { type Operation, targetOf } from "../../../master/db/index.js";
@@ -18,6 +18,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   const memberSinceMs = new Map<ReplicaId, TimeMs>();
   const hasData = (shardId: ShardId, replicaId: ReplicaId, number: number): boolean => {
     if ((system.wipedMs.get(number) ?? 0) > (memberSinceMs.get(replicaId) ?? 0)) return false;
+    if (system.cluster.machine(number).sickness.damagedReplica(shardId) === replicaId) return false;
     return (
       system.deadSince.has(number) || system.cluster.machine(number).host?.hasNodeInfo(shardId, replicaId) === true
     );

@@ -1,0 +1,45 @@
+/**
+ * Decides whether a replica with a damaged state machine yields to the other voters, or serves on.
+ *
+ * Invariants:
+ * - A replica yields only on recent evidence of a voter that can take its place. A damaged replica answers no question
+ *   about its progress, so a voter that answers is sound.
+ * - Such a voter must keep up. One that is behind may need a snapshot, which only this replica could send.
+ */
+import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import type { Damage } from "../../rsm/index.js";
+import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
+
+/** All times are on a clock that stands still while the process does. */
+export class DamageCase {
+  readonly #openedMs: TimeMs;
+  readonly #sound = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
+  /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
+  #applied: Index;
+  #appliedBefore: Index;
+
+  constructor(applied: Index, nowMs: TimeMs) {
+    this.#openedMs = nowMs;
+    this.#applied = applied;
+    this.#appliedBefore = applied;
+  }
+
+  onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
+    if (applied >= this.#appliedBefore) this.#sound.set(from, { mayLead, atMs: nowMs });
+  }
+
+  poll(damage: Damage, applied: Index, nowMs: TimeMs): void {
+    this.#appliedBefore = this.#applied;
+    this.#applied = applied;
+    for (const [id, { atMs }] of this.#sound) if (nowMs - atMs > ANSWER_LIFE_MS) this.#sound.delete(id);
+    if (this.#sound.size > 0) damage.verdict = "yields";
+    else if (nowMs - this.#openedMs > ANSWER_LIFE_MS) damage.verdict = "servesOn";
+  }
+
+  /** The sound voters. Those that want to lead, if there are any. */
+  successors(): ReplicaId[] {
+    const sound = [...this.#sound];
+    const willing = sound.filter(([, { mayLead }]) => mayLead);
+    return (willing.length > 0 ? willing : sound).map(([id]) => id);
+  }
+}
