@@ -11,7 +11,7 @@ import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from 
 import type { LeaderClaim } from "../../detect/index.js";
 import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { hasLostData, type MemberFacts, type ShardFacts } from "../shard-status.js";
+import { isExpendable, type MemberFacts, type ShardFacts } from "../shard-status.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 import { whyBadTarget } from "./bad-target.js";
@@ -262,7 +262,7 @@ function whyNotRemove({ facts, operation }: RunningOperation, victim: ReplicaPla
       : { state: "canceled", note: "the witness is needed again" };
   }
   // The removal that an earlier operation requested may have taken effect after this one was opened.
-  return hasLostData(member) || facts.voters.length > spec.voters
+  return isExpendable(member) || facts.voters.length > spec.voters
     ? undefined
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
 }
