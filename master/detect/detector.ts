@@ -453,7 +453,8 @@ export class FailureDetector {
     this.#unreached = unreached;
     // The absence of peers proves nothing: an isolated host stays isolated until a peer reaches it.
     for (const host of hosts.values()) {
-      host.isolation = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
+      const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
+      host.setIsolation(why, this.#clock.nowMs);
     }
   }
 
@@ -509,7 +510,7 @@ export class FailureDetector {
     const own = lapses === "" || present === "" ? present + lapses : `${present}; it ${lapses}`;
     const reason = inquiry?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
     const reached = !this.#unreached.has(hostId);
-    const fails = host.fails(this.#clock.nowMs) && !this.#isHeld(host);
+    const fails = (host.fails(this.#clock.nowMs) || host.isCutOff(this.#clock.nowMs)) && !this.#isHeld(host);
     const isUnsteady = host.lapses.isUnsteady(this.#clock.nowMs);
     const crashingSinceMs = host.lapses.crashingSinceMs(this.#clock.nowMs);
     const evidence = { missedByPeers, reached, reason, inquiry, lines: host.lines, fails, isUnsteady, crashingSinceMs };

@@ -36,9 +36,9 @@ function isWorse(witness: TrackedHost, target: TrackedHost, nowMs: number): bool
 
 /** Updates which hosts are failing. Returns the hosts that lapse alike, if they are many. */
 export function judgeLapses(hosts: readonly TrackedHost[], timing: DetectTiming, nowMs: number): readonly HostId[] {
-  const lapsing = hosts.filter(({ lapses }) => nowMs - lapses.lastMs <= timing.steadyMs);
+  const lapsing = hosts.filter(({ lapses, isolation }) => nowMs - lapses.lastMs <= timing.steadyMs || isolation !== "");
   if (lapsing.length === 0) return [];
-  const unsteady = lapsing.filter(({ lapses }) => lapses.isUnsteady(nowMs));
+  const unsteady = lapsing.filter((host) => host.lapses.isUnsteady(nowMs) || (host.isCutOff(nowMs) && host.reporting));
   if (areMany(hosts, unsteady)) {
     for (const host of unsteady) host.excuse(nowMs);
     return unsteady.map(({ hostId }) => hostId);

@@ -48,8 +48,6 @@ export class TrackedHost {
   contacts: readonly PeerContact[] = [];
   /** The lines to these contacts. */
   lines: ReadonlyMap<HostId, Line> = new Map();
-  /** Why its peers cannot reach it since this start; empty = they can, or none has tried. */
-  isolation = "";
   /** Effective time since which this start has been reporting without a long silence. */
   steadySinceMs: number;
   state: HostState = "Unknown";
@@ -87,6 +85,8 @@ export class TrackedHost {
   /** How often in a row it was Down or failing, so that its replicas were replaced. */
   #failures = 0;
   #failsUntilMs = -1;
+  #isolation = "";
+  #isolatedSinceMs = 0;
   #flaps: number[] = [];
   #sequence = 0;
   /** Nonce of the previous start, and the highest durable log sequence that any start on this data set reported. */
@@ -169,7 +169,7 @@ export class TrackedHost {
     this.#noteLapses(restarted, nowMs);
     if (restarted) this.restartedUntilMs = nowMs + timing.suspectMs;
     if (restarted || !this.heard || nowMs - this.baseMs > timing.suspectMs) this.steadySinceMs = nowMs;
-    if (restarted) this.isolation = "";
+    if (restarted) this.#isolation = "";
     if (restarted) this.#earlierNonce = this.incarnation?.nonce ?? "";
     this.#durableSequence =
       this.dataSetId === info.dataSetId ? Math.max(this.#durableSequence, info.durableSequence) : info.durableSequence;
@@ -205,6 +205,21 @@ export class TrackedHost {
   accusers(nowMs: number): HostId[] {
     for (const [hostId, atMs] of this.missedBy) if (nowMs - atMs > this.#timing.suspectMs) this.missedBy.delete(hostId);
     return [...this.missedBy.keys()];
+  }
+
+  /** Why its peers cannot reach it since this start; empty = they can, or none has tried. */
+  get isolation(): string {
+    return this.#isolation;
+  }
+
+  setIsolation(why: string, nowMs: number): void {
+    if (this.#isolation === "") this.#isolatedSinceMs = nowMs;
+    this.#isolation = why;
+  }
+
+  /** True if it has been isolated for `downMs`. A link that works one way may leave no peer missing it. */
+  isCutOff(nowMs: number): boolean {
+    return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;
   }
 
   /** True while it keeps failing, so that its replicas must leave. */

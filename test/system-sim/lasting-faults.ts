@@ -2,19 +2,23 @@
  * Faults that never end, and the choice of the machines that get them. The others are the sound core: a majority of the
  * masters, and so many hosts that the faulty ones are no large outage.
  */
+import { encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { isOpError } from "../../shared/errors.js";
 import type { Ledger } from "./ledger.js";
 import type { SimSystem } from "./system.js";
 
 /** These alternate between `wellMs` without the fault and `illMs` with it. */
 const PERIODIC = ["crashLoop", "freezes", "flappingLink", "flappingBus"] as const;
-const STEADY = ["dead", "deaf", "mute", "noBus", "slowDisk"] as const;
-const OF_HOSTS = ["crashLoop", "freezes", "thinLine", "thinLine", "crashesInCopies", "stalled"] as const;
+const STEADY = ["dead", "deaf", "mute", "noBus", "noSubscription", "slowDisk"] as const;
+const OF_HOSTS = ["crashLoop", "freezes", "thinLine", "thinLine", "crashesInCopies", "stalled", "damaged"] as const;
 export const LASTING_KINDS = [...new Set([...PERIODIC, ...STEADY, ...OF_HOSTS])];
 
 export type Lasting =
   | { readonly kind: (typeof PERIODIC)[number]; readonly wellMs: number; readonly illMs: number }
   /** `deaf`: no Raft message reaches the machine. `mute`: none leaves it. */
-  | { readonly kind: "dead" | "deaf" | "mute" | "noBus" | "crashesInCopies" | "stalled" }
+  | { readonly kind: "dead" | "deaf" | "mute" | "noBus" | "noSubscription" | "crashesInCopies" | "stalled" }
+  /** The replicas that the host has at first. Those that it gets later are sound. */
+  | { readonly kind: "damaged" }
   | { readonly kind: "slowDisk"; readonly rtts: number }
   | { readonly kind: "thinLine"; readonly bytesPerSecond: number };
 
@@ -97,6 +101,8 @@ export class LastingFaults {
     this.#run.note(`machine ${number} keeps ${JSON.stringify(fault)}`);
     if ("wellMs" in fault) this.#alternate(number, fault);
     else if (fault.kind === "deaf" || fault.kind === "mute") this.#cut(number, fault.kind);
+    else if (fault.kind === "damaged") this.#damage(number);
+    else if (fault.kind === "noSubscription") system.broker.denySubscriptions(system.busNameOf(number) ?? "");
     else if (fault.kind === "slowDisk") {
       system.slowRtts.set(number, fault.rtts);
       system.slowUntilMs.set(number, Number.POSITIVE_INFINITY);
@@ -117,6 +123,23 @@ export class LastingFaults {
     else if (kind === "noBus") system.unlink(number);
     else if (kind === "crashesInCopies") this.#crashInCopy(number);
     else if (kind === "stalled") system.cluster.machine(number).sickness.updateMs = Number.POSITIVE_INFINITY;
+  }
+
+  /** The reads stand for the background check, which finds the damage before a client or a copy does. */
+  #damage(number: number): void {
+    const { cluster, timing } = this.#system;
+    const machine = cluster.machine(number);
+    const shardIds = [...this.#run.ledger.shards];
+    for (const shardId of shardIds) machine.sickness.damage(shardId);
+    cluster.env.timers.every(timing.downMs, () => {
+      for (const shardId of shardIds) {
+        try {
+          machine.host?.staleRead(shardId, encodeKvQuery({ op: "get", key: kvBytes("x") }));
+        } catch (error) {
+          if (!isOpError(error)) throw error;
+        }
+      }
+    });
   }
 
   #alternate(number: number, fault: Extract<Lasting, { readonly wellMs: number }>): void {

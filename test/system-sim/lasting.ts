@@ -6,6 +6,7 @@
  * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
  */
 import type { ShardRecord } from "../../master/db/index.js";
+import { waitsText } from "../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf, quorumSize } from "../../shared/types/membership.js";
 import { type CalmSight, records } from "./calm.js";
@@ -84,7 +85,9 @@ export function whyNotAtStrength(sight: CalmSight, faults: LastingByMachine): st
   if (shards === undefined) return "V11: no master leads";
   for (const shard of shards) {
     const why = isPromised(sight, faults, shard.shardId) ? whyShardIsWeak(sight, faults, shard) : "";
-    if (why !== "") return `V11: shard ${shard.shardId}: ${why}`;
+    if (why === "") continue;
+    const status = sight.system.leader()?.master.loop.lastPlan?.shards.find(({ shardId }) => shardId === shard.shardId);
+    return `V11: shard ${shard.shardId}: ${why}; the masters say: ${status?.doing}; ${waitsText(status?.waits ?? [])}`;
   }
   return "";
 }
@@ -98,6 +101,8 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   for (const [replicaId, hostId] of membersOf(m)) {
     const fault = faults.get(system.numberOf(hostId));
     if (fault !== undefined && mustLeave(system, fault)) return `replica ${replicaId} is on a host with ${fault.kind}`;
+    const { sickness } = system.cluster.machine(system.numberOf(hostId));
+    if (sickness.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;
     const stats = ledger.stats(hostId, shardId, replicaId);
     if (stats === undefined) return `replica ${replicaId} does not run on ${hostId}`;
     const floor =
