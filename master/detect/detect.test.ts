@@ -11,7 +11,7 @@ import { info } from "../../test/kit/detect/detect-fixtures.js";
 
 class Bench {
   nowMs = 0;
-  readonly detector = new FailureDetector(T, 0);
+  readonly detector: FailureDetector;
   readonly silent = new Set<string>();
   readonly misses = new Map<string, string>();
   probing = true;
@@ -20,7 +20,8 @@ class Bench {
   zoneOf = (_hostId: string): string => "";
   #sequence = 0;
 
-  constructor(count: number, machineOf = (_hostId: string) => "") {
+  constructor(count: number, machineOf = (_hostId: string) => "", timing = T) {
+    this.detector = new FailureDetector(timing, 0);
     this.machineOf = machineOf;
     this.hosts = Array.from({ length: count }, (_, i) => `h${i + 1}`);
     this.register();
@@ -367,11 +368,11 @@ test("a machine with several hosts is not a zone of its own", () => {
 });
 
 test("observing does not wait for a host at whose address another one reports, unless such hosts are half of all", () => {
-  const b = new Bench(4).lead();
+  const b = new Bench(4, undefined, { ...T, outageExitMs: T.downMs / 5 }).lead();
   const modeWithout = (...hostIds: string[]): string => {
     b.silent.clear();
     for (const hostId of hostIds) b.silent.add(hostId);
-    b.run(T.downMs + 2 * T.outageExitMs);
+    b.run(T.downMs - 2 * STEP);
     return b.mode;
   };
   b.register({ raftAddress: "h4:1" }, "h1");
@@ -382,7 +383,7 @@ test("observing does not wait for a host at whose address another one reports, u
   assert.equal(modeWithout("h1"), "normal");
 });
 
-test("observing ends when 90 % are back for a while, with fresh timers, or by acknowledgement", () => {
+test("observing ends when few hosts have been silent for a while, with fresh timers, or by acknowledgement", () => {
   const b = new Bench(4).lead();
   b.silent.add("h1").add("h2");
   b.run(T.downMs);
@@ -390,11 +391,10 @@ test("observing ends when 90 % are back for a while, with fresh timers, or by ac
   b.run(20 * T.outageWindowMs);
   assert.equal(b.mode, "observer", "time alone does not end it");
   b.silent.delete("h1");
-  b.run(T.outageExitMs * 2);
+  b.run(T.downMs - STEP);
   assert.equal(b.mode, "observer");
-  b.silent.delete("h2");
-  b.run(T.outageExitMs + 2 * STEP);
-  assert.equal(b.mode, "normal");
+  b.run(2 * STEP);
+  assert.deepEqual([b.mode, b.state("h2")], ["normal", "Unknown"]);
   const c = new Bench(4).lead();
   c.silent.add("h1").add("h2");
   c.run(T.downMs);

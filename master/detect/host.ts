@@ -256,7 +256,7 @@ export class TrackedHost {
     const { crashes, absences, missedMs } = this.lapses.summary(nowMs);
     const texts = [
       crashes === 0 ? "" : `crashed ${timesText(crashes)}`,
-      absences === 0 ? "" : `was missed by its peers ${timesText(absences)}, for ${spanText(missedMs)},`,
+      absences === 0 ? "" : `was missed by its peers ${timesText(absences)} (${spanText(missedMs)} in all)`,
     ];
     const what = texts.filter((text) => text !== "").join(" and ");
     return what === "" ? "" : `${what} in the last ${spanText(this.#timing.lapseWindowMs)}`;
@@ -264,9 +264,9 @@ export class TrackedHost {
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
-    const lapses = this.lapseText(nowMs);
-    if (lapses !== "" && this.fails(nowMs)) return `${lapses}: it gets no leaders, and its replicas are replaced`;
-    return `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
+    const avoided = `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
+    const lapses = this.fails(nowMs) ? this.lapseText(nowMs) : "";
+    return lapses === "" ? avoided : `${lapses}, so its leaders and replicas must leave; ${avoided}`;
   }
 
   /** Its lapses had a cause outside this host. */

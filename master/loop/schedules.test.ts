@@ -18,6 +18,7 @@ class World {
   readonly #polls = new Set<() => void>();
   nowMs = Date.parse("2026-01-01T12:00Z");
   lineage = 0;
+  windowEndsMs = 0;
   isShardLed = true;
   isBusy = false;
   hasQuorum = true;
@@ -56,7 +57,10 @@ class World {
         await this.backup();
         return { failed: 0, directory: "", warnings: [] };
       },
-      setBalanceWindow: (untilMs: number) => untilMs > 0 && note("window"),
+      setBalanceWindow: (untilMs: number) => {
+        this.windowEndsMs = untilMs;
+        if (untilMs > 0) note("window");
+      },
     } as unknown as Master;
     let kill = (): void => {};
     const every = (_ms: number, poll: () => void) => {
@@ -164,6 +168,17 @@ test("below feature level 4 a leader makes the backups of its own term", async (
   a.kill();
   b.loop.fence = 2;
   assert.deepEqual(await w.at("02T03:02", "03T03:00"), ["backup 03T03:00"]);
+});
+
+test("a master that starts inside a window for balancing balances until that window ends", () => {
+  const w = new World();
+  const endOf = (expression: string, hours: number): string => {
+    w.start(true, { expression, lengthMs: hours * 3_600_000 });
+    return new Date(w.windowEndsMs).toISOString().slice(0, 16);
+  };
+  assert.equal(endOf("0 3 * * *", 10), "2026-01-01T13:00");
+  assert.equal(endOf("0 3 * * *", 8), "1970-01-01T00:00");
+  assert.equal(endOf("30 7-11 * * *", 6), "2026-01-01T17:30", "the last of several windows counts");
 });
 
 test("a window for balancing opens up to an hour late; a later one is only logged", async () => {

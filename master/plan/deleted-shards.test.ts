@@ -38,3 +38,15 @@ test("a permanently removed host is not waited for", () => {
   world.commit({ kind: "removeHost", hostId: first, reason: "", atMs: world.nowMs });
   assert.ok(world.runUntil(() => !world.state.shards.has(1), LONG_MS + 2 * config.forgetMs));
 });
+
+test("a host that has long been silent delays only the deleted shards that it may hold", () => {
+  const world = World.ready(6, [{}, {}], undefined, config);
+  assert.ok(world.runUntil(() => world.whole, LONG_MS));
+  const hostsOf = (shardId: number): string[] => [...(world.shards.get(shardId)?.membership.voters.values() ?? [])];
+  const away = hostsOf(1).find((hostId) => !hostsOf(2).includes(hostId)) ?? assert.fail();
+  world.kill(Number(away.slice(1)));
+  for (const shardId of [1, 2]) world.commit({ kind: "tombstoneShard", shardId, reason: "", atMs: world.nowMs });
+  assert.ok(world.runUntil(() => !world.state.shards.has(2), LONG_MS));
+  world.run(2 * config.forgetMs);
+  assert.ok(world.state.shards.has(1));
+});

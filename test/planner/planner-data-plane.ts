@@ -42,6 +42,8 @@ export class WorldReplica {
   cci = 0;
   /** Set while the leader sends this replica a snapshot; the replica has no entries yet. */
   copiedBytes?: number;
+  /** The speed that the leader reports for that snapshot. */
+  bytesPerSecond?: number;
   /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
   restoring?: boolean;
 }
@@ -427,7 +429,10 @@ export class WorldModel {
         const silentMs = this.nowMs - (shard.heardMs.get(id) ?? this.nowMs);
         const member = this.hosts.get(hostId)?.replica(shardId, id);
         const sentBytes = member?.copiedBytes;
-        const copy = sentBytes === undefined ? {} : { copy: { sentBytes, totalBytes: 9e9, bytesPerSecond: 1e6 } };
+        const copy =
+          sentBytes === undefined
+            ? {}
+            : { copy: { sentBytes, totalBytes: 9e9, bytesPerSecond: member?.bytesPerSecond ?? 1e6 } };
         progress.push({ replicaId: id, match: member?.match ?? 0, silentMs, ...copy });
         if (silentMs > 1_000) silent.set(hostId, silentMs);
       }

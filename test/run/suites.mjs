@@ -108,6 +108,7 @@ const GATE = [
   "test/storage/power-sweep.test.ts",
   "test/system-sim/empty-master.test.ts",
   "test/system-sim/heaps.test.ts",
+  "test/system-sim/lasting.test.ts",
   "test/system-sim/sick-host.test.ts",
   "test/system-sim/silent-hosts.test.ts",
   "test/system-sim/smoke-1.test.ts",
@@ -148,6 +149,7 @@ const SIMULATORS = [
   "test/hosts/objects.test.ts",
   "test/hosts/seeds.test.ts",
   "test/sim/sim.test.ts",
+  "test/system-sim/lasting.test.ts",
   "test/system-sim/smoke-",
 ];
 

@@ -2,6 +2,7 @@
  * M7: masters repair nothing during an outage that is probably their own. While
  * half of the hosts, or the broker, have been silent for longer than the time allowed for a host, no operation starts
  * that replaces missing replicas. And no host counts as dead while its peers hear it, however long the masters do not.
+ * Nor is a host replaced as failing unless it has really crashed, frozen, or had a bad link or disk.
  */
 import type { Operation } from "../../../master/db/index.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -9,6 +10,8 @@ import type { Invariant, Sight } from "./invariant.js";
 const REPAIRS: readonly string[] = ["replace", "makeUp", "move"];
 /** A host that is replaced as down must have been unreachable for a peer within `LATELY` × `downMs`. */
 const LATELY = 3;
+/** The same for a host that is replaced as failing. */
+const FAILED_LATELY = 4;
 
 export function m7({ system, fail }: Sight): Invariant {
   let known = 0;
@@ -59,12 +62,18 @@ export function m7({ system, fail }: Sight): Invariant {
       fail(`M7: ${text} while half of the hosts are silent`);
     }
     const victim = steps.find((step) => step.kind === "remove")?.targets[0];
-    if (victim === undefined || !reason.includes("(down)")) return;
-    const lastMs = awayMs.get(system.numberOf(victim.hostId)) ?? Number.NEGATIVE_INFINITY;
-    if (createdAtMs - lastMs > LATELY * system.timing.downMs) fail(`M7: ${text}, which its peers heard all the time`);
+    const isFailing = reason.includes("keeps failing");
+    if (victim === undefined || !(isFailing || reason.includes("(down)"))) return;
+    const number = system.numberOf(victim.hostId);
+    if (isFailing && (system.copyFactors.has(number) || system.slowRtts.has(number))) return;
+    const lastMs = awayMs.get(number) ?? Number.NEGATIVE_INFINITY;
+    if (createdAtMs - lastMs > (isFailing ? FAILED_LATELY : LATELY) * system.timing.downMs)
+      fail(`M7: ${text}, which its peers heard all the time`);
   };
 
   return {
+    // A short crash may fall between two samples.
+    onCrash: (number) => void awayMs.set(number, system.world.nowMs),
     sample: () => {
       noteHosts();
       let last = known;
