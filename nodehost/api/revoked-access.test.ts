@@ -1,10 +1,12 @@
 /** Callers whose rights end lose them on open connections and streams, too. Other callers are not affected. */
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
-import { connect } from "node:http2";
+import { connect, type Http2Server, type Http2Session } from "node:http2";
+import { Agent, get } from "node:https";
 import { after, type TestContext, test } from "node:test";
+import type { TLSSocket } from "node:tls";
 import { Server } from "@grpc/grpc-js";
-import { Guard } from "../../shared/access/index.js";
+import { Access, CallLimits, Guard, listen } from "../../shared/access/index.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { type Env, silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -17,6 +19,7 @@ import { bindServer, closeServer } from "../grpc/grpc-service.js";
 const ca = new TestCa();
 after(() => ca.remove());
 const DAY_MS = 86_400_000;
+const KEEPALIVE_MS = 10;
 const { ping, watchRegistry } = NODE_HOST_SERVICE;
 const service = { ping, watchRegistry };
 
@@ -38,7 +41,9 @@ async function start(t: TestContext, files: { readonly caFile?: string; readonly
   };
   const { tokenFile, ...own } = files;
   const guard = new Guard({ mutualTls: { ...ca.issue("server"), ...own }, tokenFile, env });
-  const server = new Server(guard.serverOptions(service, { ping: "read", watchRegistry: "read" }));
+  const limits = new CallLimits(real);
+  const options = limits.serverOptions(guard.serverOptions(service, { ping: "read", watchRegistry: "read" }));
+  const server = new Server({ ...options, "grpc.keepalive_time_ms": KEEPALIVE_MS });
   const handlers = {
     ping: async () => ({}),
     async *watchRegistry(_request: unknown, { signal }: { readonly signal: AbortSignal }) {
@@ -51,6 +56,10 @@ async function start(t: TestContext, files: { readonly caFile?: string; readonly
     serve(service, handlers, () => {}),
   );
   const address = await bindServer(server, "127.0.0.1:0", guard);
+  limits.limitConnections(server);
+  const sessions: Http2Session[] = [];
+  const http2Servers: Map<Http2Server, unknown> = Reflect.get(server, "http2Servers");
+  for (const one of http2Servers.keys()) one.on("session", (session) => sessions.push(session));
   t.after(async () => {
     guard.close();
     await closeServer(server);
@@ -58,11 +67,11 @@ async function start(t: TestContext, files: { readonly caFile?: string; readonly
   const tick = (): void => {
     for (const call of [...ticks]) call();
   };
-  return { address, clock, lines, tick };
+  return { address, clock, guard, lines, sessions, tick };
 }
 
 /** Opens a connection with an open stream. */
-async function follow(t: TestContext, address: string, access: ClientAccess) {
+async function follow(t: TestContext, address: string, access: ClientAccess | Access) {
   const client = new HostClient(address, access);
   t.after(() => client.close());
   const changes = client.watchRegistry();
@@ -150,4 +159,130 @@ test("a removed CA ends connections with its certificates, and no others", async
   assert.equal(loser.state.end, "DL_ERR_PERMISSION_DENIED");
   await eventually("calls are refused", async () => (await loser.call()) === "DL_ERR_PERMISSION_DENIED");
   assert.deepEqual([await other.call(), other.state.end], ["let in", ""]);
+});
+
+test("a token with another role or name ends its streams, so that the client opens them again", async (t) => {
+  const tokenFile = ca.path("changed-tokens");
+  const tokens = ["l", "r", "n", "k"].map((letter) => letter.repeat(32));
+  const write = (...callers: string[]): void =>
+    writeFileSync(tokenFile, callers.map((caller, at) => `${caller} ${tokens[at]}\n`).join(""), { mode: 0o600 });
+  write("web lowered", "read raised", "data ann", "web kept");
+  const { address, tick } = await start(t, { tokenFile });
+  const callers = await Promise.all(tokens.map((token) => follow(t, address, { tls: { caFile: ca.caFile }, token })));
+  write("data lowered", "admin raised", "data bob", "web kept");
+  tick();
+  await eventually("the streams end", () => callers.slice(0, 3).every(({ state }) => state.end !== ""));
+  for (const { call } of callers) assert.equal(await call(), "let in");
+  assert.deepEqual(
+    callers.map(({ state }) => state.end),
+    ["DL_ERR_UNREACHABLE", "DL_ERR_UNREACHABLE", "DL_ERR_UNREACHABLE", ""],
+  );
+});
+
+test("only the connection of an expiring certificate closes, and its stream outlives the keepalives", async (t) => {
+  const { address, clock, sessions, tick } = await start(t, {});
+  const access = new Access({ tls: ca.issue("short", { usage: "clientAuth", days: 1 }) });
+  const channel = access.channel(address);
+  access.channel = () => ({ ...channel, options: { ...channel.options, "grpc.keepalive_time_ms": KEEPALIVE_MS } });
+  const short = await follow(t, address, access);
+  await follow(t, address, { tls: ca.issue("long", { usage: "clientAuth", days: 9 }) });
+  clock.aheadMs = DAY_MS - 19_000;
+  tick();
+  assert.deepEqual(
+    sessions.map(({ closed }) => closed),
+    [true, false],
+  );
+  const keepalives = { ofServer: 0, ofClient: 0 };
+  sessions[0]?.on("localSettings", () => (keepalives.ofServer += 1));
+  sessions[0]?.on("remoteSettings", () => (keepalives.ofClient += 1));
+  await eventually("keepalives", () => short.state.end !== "" || Math.min(...Object.values(keepalives)) >= 3);
+  assert.equal(short.state.end, "");
+});
+
+/** Two files with the certificates of `ca` and of another CA: one for the server, and one for clients. */
+function withOldCa(t: TestContext) {
+  const old = new TestCa("old CA");
+  t.after(() => old.remove());
+  const caFile = old.path("both.crt");
+  writeFileSync(caFile, Buffer.concat([readFileSync(old.caFile), readFileSync(ca.caFile)]));
+  const ofClients = old.path("clients.crt");
+  copyFileSync(caFile, ofClients);
+  return { old, caFile, ofClients };
+}
+
+test("clients of an intermediate CA keep their connections if their root is kept or renewed", async (t) => {
+  const { old, caFile, ofClients } = withOldCa(t);
+  const { address, sessions, tick } = await start(t, { caFile });
+  const below = (root: TestCa) => ({
+    tls: { ...root.issue("below", { usage: "clientAuth", issuer: root.issueCa("issuing") }), caFile: ofClients },
+  });
+  const kept = await follow(t, address, below(ca));
+  const loser = await follow(t, address, below(old));
+  writeFileSync(caFile, ca.renewed(9000));
+  tick();
+  await eventually("the stream ends", () => loser.state.end !== "");
+  assert.equal(loser.state.end, "DL_ERR_PERMISSION_DENIED");
+  assert.deepEqual([await kept.call(), kept.state.end, sessions[0]?.closed], ["let in", "", false]);
+});
+
+test("a client with a new certificate connects again, and is not refused when its old CA is removed", async (t) => {
+  const { old, caFile, ofClients } = withOldCa(t);
+  const { address, tick } = await start(t, { caFile });
+  const tls = { ...old.issue("moving", { usage: "clientAuth" }), caFile: ofClients };
+  const access = new Access({ tls });
+  const client = new HostClient(address, access);
+  t.after(() => client.close());
+  const [before, after] = [client.watchRegistry(), client.watchRegistry()];
+  await before.next();
+  const ended = assert.rejects(before.next(), { code: "DL_ERR_UNREACHABLE", message: /previous certificate/ });
+  const next = ca.issue("moved", { usage: "clientAuth" });
+  for (const file of ["certFile", "keyFile"] as const) copyFileSync(next[file], tls[file]);
+  await access.channel(address).identity?.look();
+  await after.next();
+  let isOpen = true;
+  void after.next().catch(() => (isOpen = false));
+  copyFileSync(ca.caFile, caFile);
+  tick();
+  await ended;
+  await client.ping();
+  assert.ok(isOpen);
+});
+
+test("a connection whose certificate was refused closes, so that the client can present another", async (t) => {
+  const { old, ofClients } = withOldCa(t);
+  const { address, sessions, tick } = await start(t, {});
+  const client = new HostClient(address, { tls: { ...old.issue("stranger"), caFile: ofClients } });
+  t.after(() => client.close());
+  await assert.rejects(client.ping(), { code: "DL_ERR_PERMISSION_DENIED" });
+  tick();
+  assert.equal(sessions[0]?.closed, true);
+});
+
+test("over HTTP, a removed CA ends only its own requests, even among resumed sessions", async (t) => {
+  const { old, caFile } = withOldCa(t);
+  const { guard, tick } = await start(t, { caFile });
+  const lost: string[] = [];
+  const sockets: TLSSocket[] = [];
+  const server = guard.httpsServer().on("request", (request, response) => {
+    sockets.push(request.socket as TLSSocket);
+    const { caller } = guard.admit(request, "data", () => lost.push(caller.name));
+    response.flushHeaders();
+  });
+  const { address, close } = await listen(server, "127.0.0.1:0");
+  t.after(close);
+  for (const [name, root] of Object.entries({ kept: ca, removed: old })) {
+    const { certFile, keyFile } = root.issue(name, { usage: "clientAuth", issuer: root.issueCa("issuing") });
+    const agent = new Agent({ ca: readFileSync(ca.caFile), cert: readFileSync(certFile), key: readFileSync(keyFile) });
+    for (let i = 0; i < 2; i++)
+      await new Promise((done) => get(`https://${address}`, { agent }, done).on("error", done));
+  }
+  assert.ok(sockets[1]?.isSessionReused());
+  copyFileSync(ca.caFile, caFile);
+  tick();
+  await eventually("requests are lost", () => lost.length > 0);
+  assert.deepEqual(lost, ["removed", "removed"]);
+  assert.deepEqual(
+    sockets.map(({ destroyed }) => destroyed),
+    [false, false, true, true],
+  );
 });

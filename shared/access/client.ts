@@ -28,6 +28,8 @@ export interface ClientAccess {
 export interface Channel {
   readonly credentials: ChannelCredentials;
   readonly options: ChannelOptions;
+  /** Only for a client that identifies itself by a certificate. @internal */
+  readonly identity?: Certificates;
 }
 
 /** A host in the client's own process. */
@@ -97,7 +99,8 @@ export class Access {
       checkServerIdentity: (_name, shown) => (this.#checkHostName ? checkServerIdentity(host, shown) : undefined),
     });
     const options = isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": NO_NAME };
-    return { credentials: this.#withToken(secure), options };
+    const isByCertificate = identity !== null && this.#token === undefined;
+    return { credentials: this.#withToken(secure), options, ...(isByCertificate && { identity: certificates }) };
   }
 
   #withToken(secure: ChannelCredentials): ChannelCredentials {

@@ -5,14 +5,27 @@
  *
  * The sockets also show whether bytes move while no message is complete, which tells a slow line from a dead one.
  *
+ * When the client's certificate is replaced, later calls get a new connection, which presents the new certificate.
+ *
  * This file uses members of grpc-js and of Node's sockets that have no public type. `package.json` pins the version of
  * grpc-js, and `grpc-client.test.ts` fails if they change.
  */
 import type { ClientHttp2Session } from "node:http2";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
-import { type ChannelOptions, Client, connectivityState } from "@grpc/grpc-js";
+import {
+  type ChannelOptions,
+  Client,
+  connectivityState,
+  InterceptingCall,
+  type Interceptor,
+  status,
+} from "@grpc/grpc-js";
+import { OpError } from "../errors.js";
+import type { Certificates, Material } from "../tls/index.js";
 import { CHANNEL_OPTIONS } from "../wire/channel.js";
+import { statusOf } from "../wire/grpc-status.js";
 import type { Access } from "./client.js";
+import { type Pinging, pingWhileClosing } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;
 /** Less than this between two looks may be the pings and settings of a proxy whose host is dead. */
@@ -30,9 +43,11 @@ interface Counters {
 const UNUSED: Counters = { bytesRead: 0, bytesWritten: 0, writeQueueSize: 0 };
 
 interface Transport {
-  readonly session: { ping(done: Parameters<ClientHttp2Session["ping"]>[1]): boolean };
+  readonly session: ClientHttp2Session;
   /** While a ping is under way, the timer that ends the connection. */
   readonly keepaliveTimer: NodeJS.Timeout | null;
+  /** Makes the channel use another connection for later calls, as after a GOAWAY of the server. */
+  reportDisconnectToOwner(tooManyPings: boolean): void;
 }
 
 interface Connector {
@@ -52,8 +67,9 @@ export class GrpcClient extends Client {
 
   /** Connects at the first call. */
   constructor(address: string, access: Access) {
-    const { credentials, options: own } = access.channel(address);
-    super(address, credentials, { ...CHANNEL_OPTIONS, ...own });
+    const { credentials, options: own, identity } = access.channel(address);
+    const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];
+    super(address, credentials, { ...CHANNEL_OPTIONS, ...own, interceptors });
     const channel = this.getChannel() as unknown as { internalChannel: { subchannelPool: SubchannelPool } };
     const pool = channel.internalChannel.subchannelPool;
     const create = pool.getOrCreateSubchannel.bind(pool);
@@ -63,7 +79,12 @@ export class GrpcClient extends Client {
       const { tcpConnect, createSession } = Object.getPrototypeOf(connector) as Connector;
       connector.tcpConnect = (target, options) =>
         "grpc.http_connect_target" in options ? tcpConnect.call(connector, target, options) : this.#connect(target);
-      connector.createSession = async (...given) => this.#keepWhileMoving(await createSession.apply(connector, given));
+      connector.createSession = async (...given) => {
+        const transport = await createSession.apply(connector, given);
+        pingWhileClosing(transport.session);
+        if (identity !== undefined) leaveAtRenewal(transport, identity);
+        return this.#keepWhileMoving(transport);
+      };
       return subchannel;
     };
   }
@@ -96,16 +117,18 @@ export class GrpcClient extends Client {
 
   /** A ping and its answer wait behind the data that was written before them, so their time runs only while none moves. */
   #keepWhileMoving(transport: Transport): Transport {
-    const { session } = transport;
+    const session: Pinging = transport.session;
     const ping = session.ping.bind(session);
+    let looks: NodeJS.Timeout | undefined;
     session.ping = (done) => {
       const hasMoved = this.watchLine();
-      const looks = setInterval(() => hasMoved() && transport.keepaliveTimer?.refresh(), LOOK_MS).unref();
-      return ping((...result) => {
+      looks = setInterval(() => hasMoved() && transport.keepaliveTimer?.refresh(), LOOK_MS).unref();
+      return ping((error) => {
         clearInterval(looks);
-        done(...result);
+        done(error);
       });
     };
+    transport.session.once("close", () => clearInterval(looks));
     return transport;
   }
 
@@ -136,4 +159,37 @@ export class GrpcClient extends Client {
       });
     });
   }
+}
+
+function isRenewed(identity: Certificates, before: Material): boolean {
+  return identity.current !== before && String(identity.current.pem.cert) !== String(before.pem.cert);
+}
+
+/** The open calls of the connection continue. */
+function leaveAtRenewal(transport: Transport, identity: Certificates): void {
+  const presented = identity.current;
+  const unfollow = identity.follow(() => {
+    if (isRenewed(identity, presented)) transport.reportDisconnectToOwner(false);
+  });
+  transport.session.once("close", unfollow);
+}
+
+/**
+ * The server ends a stream when the certificate with which it began expires or loses its CA. That refusal says nothing
+ * about the client's present certificate, so it is reported as a lost connection, after which watches and calls go on.
+ */
+function reopenAfterRenewal(identity: Certificates): Interceptor {
+  return (options, nextCall) => {
+    const presented = identity.current;
+    return new InterceptingCall(nextCall(options), {
+      start: (metadata, _listener, next) =>
+        next(metadata, {
+          onReceiveStatus: (ended, pass) => {
+            if (ended.code !== status.PERMISSION_DENIED || !isRenewed(identity, presented)) return pass(ended);
+            const detail = "the call began with this client's previous certificate, which is refused now";
+            pass(statusOf(new OpError("DL_ERR_UNREACHABLE", detail)));
+          },
+        }),
+    });
+  };
 }

@@ -4,13 +4,19 @@
  * service's table, before it reads the message. The handshake requests certificates without requiring them, because a
  * failed handshake would not tell the caller what is missing.
  *
- * Invariant: when a right ends (a certificate expires, a CA or token is removed), it also ends on open connections.
- * Callers are checked at each call, open streams are checked regularly, and connections are closed when their
- * certificates need a new handshake. Clients with valid certificates reconnect automatically.
+ * Invariant: a change of one caller's credentials (a certificate expires, a CA or token is removed, a token gets another
+ * role) reaches that caller's open connections, and nobody else's. Callers are checked at each call, open streams are
+ * checked regularly, and a connection is closed when its certificate needs a new handshake. Clients with valid
+ * certificates reconnect automatically.
+ *
+ * grpc-js has no public way to close one connection, so this file uses two of its members that have no public type.
+ * `package.json` pins the version, and `revoked-access.test.ts` fails if they change.
  */
 import type { IncomingMessage } from "node:http";
+import type { Http2Server, Http2Session, ServerHttp2Stream } from "node:http2";
 import { createServer, type Server as HttpsServer } from "node:https";
-import { type PeerCertificate, TLSSocket } from "node:tls";
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
 import {
   experimental,
   type Metadata,
@@ -25,13 +31,11 @@ import { LogRateLimit } from "../env/log-rate-limit.js";
 import { OpError } from "../errors.js";
 import {
   type Caller,
-  CertificateEnds,
   type Certificates,
   callerOf,
   callerWith,
   covers,
   isRole,
-  isTrusted,
   type Material,
   type MutualTls,
   openCertificates,
@@ -41,6 +45,7 @@ import {
   trustsLess,
 } from "../tls/index.js";
 import { statusOf } from "../wire/grpc-status.js";
+import { type Connection, Connections, validCertificate } from "./connections.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 
 type Methods = Readonly<Record<string, { readonly path: string }>>;
@@ -80,17 +85,12 @@ export function copyCaller(from: Metadata, to: Metadata): void {
 
 /** Interval at which open streams and the expiry of certificates are checked. */
 const REVIEW_MS = 5_000;
-/** How long streams on a connection that accepts no new calls may continue. They are checked individually. */
-const OLD_CONNECTION_MS = 86_400_000;
 
-/** The credentials of a call. */
-type Shown = { readonly token: string } | { readonly certificate: PeerCertificate } | undefined;
+/** The credentials of a call: a token, or the certificate of its connection. */
+type Shown = { readonly token: string } | { readonly connection: Connection } | undefined;
 
-/**
- * Checks the caller of an open stream again. With `changed`, also checks that one of these CAs has signed its
- * certificate.
- */
-type Review = (changed?: Material) => void;
+/** Checks the caller of an open stream again. */
+type Review = () => void;
 
 /** An HTTP request that the guard has let in. */
 export interface Admission {
@@ -110,9 +110,10 @@ export class Guard {
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
   readonly #refusals: LogRateLimit;
-  readonly #ends: CertificateEnds;
+  /** The connections of gRPC, and those of HTTP. */
+  readonly #sessions: Connections<Http2Session>;
+  readonly #sockets: Connections<Socket>;
   #material: Material;
-  #renewConnections: () => void = () => {};
 
   /**
    * Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. Close the guard together with its server.
@@ -123,7 +124,8 @@ export class Guard {
     this.#tokens = tokenFile === undefined ? undefined : openTokens(tokenFile, env);
     this.#env = env;
     this.#refusals = new LogRateLimit(env.now);
-    this.#ends = new CertificateEnds(env);
+    this.#sessions = new Connections(env);
+    this.#sockets = new Connections(env);
     this.#material = this.#certificates.current;
     const unfollowTokens = this.#tokens?.follow(() => this.#review());
     const unfollowCertificates = this.#certificates.follow((material) => this.#onRenewal(material));
@@ -142,39 +144,38 @@ export class Guard {
     return { interceptors: [this.#interceptor(needed)] };
   }
 
-  /** Must be called when the server is bound. `address` is its bound address. */
-  serves(server: Pick<Server, "drain">, address: string): void {
-    this.#renewConnections = () => server.drain(address, OLD_CONNECTION_MS);
+  /** Must be called when the server is bound. The parameters are part of the public type, and stay as they are. */
+  serves(server: Pick<Server, "drain">, _address?: string): void {
+    const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
+    for (const http2Server of http2Servers.keys()) {
+      http2Server.on("session", (session) => this.#sessions.add(session, session.socket as TLSSocket));
+    }
   }
 
   /** Returns a server that follows the certificate files. Each of its requests must pass `admit`. @internal */
   httpsServer(): HttpsServer {
     const server = createServer({ ...this.#material.pem, requestCert: true, rejectUnauthorized: false });
-    let before = this.#material;
-    const unfollow = this.#certificates.follow((material) => {
-      server.setSecureContext(material.pem);
-      if (trustsLess(material, before)) server.closeAllConnections();
-      before = material;
+    this.#unfollow.push(this.#certificates.follow(({ pem }) => server.setSecureContext(pem)));
+    server.prependListener("secureConnection", (socket) => this.#sockets.add(socket, socket));
+    server.on("request", ({ socket }, response) => {
+      if (this.#sockets.needsHandshake(socket)) response.setHeader("connection", "close");
     });
-    this.#unfollow.push(unfollow);
-    this.#renewConnections = () => server.closeIdleConnections();
     return server;
   }
 
-  /** Calls `onLost` if the caller loses the role before `end`. Throws DL_ERR_PERMISSION_DENIED. @internal */
+  /** Calls `onLost` if the caller loses the role or the name before `end`. Throws DL_ERR_PERMISSION_DENIED. @internal */
   admit(
     { headers: { authorization }, socket }: IncomingMessage,
     role: Role,
     onLost: (error: OpError) => void,
   ): Admission {
-    const certificate = socket instanceof TLSSocket && socket.authorized ? socket.getPeerCertificate() : undefined;
-    // A resumed session without a certificate counts as authorized, and has an empty one.
-    const shown = shownOf(authorization, certificate?.raw === undefined ? undefined : certificate);
+    const shown = shownOf(authorization, this.#sockets.of(socket));
     const caller = this.#callerOf(shown);
     if (caller === undefined || !covers(caller.role, role)) throw refusalOf("this request", role, caller);
-    const review: Review = (changed) => {
-      const current = this.#callerOf(shown, changed);
+    const review: Review = () => {
+      const current = this.#callerOf(shown);
       if (current === undefined || !covers(current.role, role)) onLost(refusalOf("this request", role, current));
+      else if (current.name !== caller.name) onLost(callerChanged());
     };
     this.#streams.add(review);
     return { caller, end: () => void this.#streams.delete(review) };
@@ -185,22 +186,21 @@ export class Guard {
     for (const unfollow of this.#unfollow) unfollow();
   }
 
-  /**
-   * If a CA was removed, all clients must do a new handshake, which refuses certificates of that CA. That handshake
-   * cannot resume an earlier TLS session.
-   */
+  /** The clients of a removed CA must do a new handshake. That handshake cannot resume an earlier TLS session. */
   #onRenewal(material: Material): void {
     const before = this.#material;
     this.#material = material;
     if (!trustsLess(material, before)) return;
-    // Runs after this turn of the event loop, in which the server also gets the new certificates.
-    this.#env.timers.soon(this.#renewConnections);
-    for (const review of [...this.#streams]) review(material);
+    this.#sessions.distrust(material);
+    const sockets = this.#sockets.distrust(material);
+    this.#review();
+    for (const socket of sockets) socket.destroy();
   }
 
   #review(): void {
-    if (this.#ends.renewalDue()) this.#renewConnections();
     for (const review of [...this.#streams]) review();
+    // Their open calls continue, as long as the reviews let them.
+    for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 
   #interceptor(needed: ReadonlyMap<string, Role | undefined>): ServerInterceptor {
@@ -217,22 +217,28 @@ export class Guard {
       const mayCall = (caller: Caller | undefined): caller is Caller =>
         caller !== undefined && role !== undefined && covers(caller.role, role);
       let review: Review | undefined;
+      let isEnded = false;
       const onCancel = (): void => {
         if (review !== undefined) this.#streams.delete(review);
       };
       const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-        const shown = shownOf(metadata.get(AUTHORIZATION)[0], call.getAuthContext().sslPeerCertificate);
+        // No earlier interceptor wraps the call, so this is the innermost call object.
+        const { session } = (call as unknown as { readonly stream: ServerHttp2Stream }).stream;
+        const shown = shownOf(metadata.get(AUTHORIZATION)[0], session && this.#sessions.of(session));
         const caller = this.#callerOf(shown);
         if (!mayCall(caller)) {
           refuse(caller);
           return;
         }
         if (method.responseStream) {
-          review = (changed) => {
-            const current = this.#callerOf(shown, changed);
-            if (mayCall(current)) return;
+          review = () => {
+            const current = this.#callerOf(shown);
+            if (current?.role === caller.role && current.name === caller.name) return;
+            isEnded = true;
             onCancel();
-            refuse(current);
+            // Handlers and forwarded calls have copied the name and the role, so the client must open another stream.
+            if (mayCall(current)) call.sendStatus(statusOf(callerChanged()));
+            else refuse(current);
           };
           this.#streams.add(review);
         }
@@ -243,25 +249,34 @@ export class Guard {
         }
         pass(metadata);
       };
+      // The status may wait behind answers that the client has not read, and until then the client can still send.
+      const onReceiveMessage = (message: unknown, pass: (message: unknown) => void): void => {
+        if (!isEnded) pass(message);
+      };
       // grpc-js reports a cancellation at the end of every call.
-      return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata, onCancel }) });
+      const listener = { onReceiveMetadata, onReceiveMessage, onCancel };
+      return new ServerInterceptingCall(call, { start: (next) => next(listener) });
     };
   }
 
-  #callerOf(shown: Shown, changed?: Material): Caller | undefined {
+  #callerOf(shown: Shown): Caller | undefined {
     if (shown === undefined) return undefined;
     if ("token" in shown) return this.#tokens === undefined ? undefined : callerWith(shown.token, this.#tokens.current);
-    const { certificate } = shown;
-    // The handshake may be long ago, or may have resumed an old session.
-    if (!this.#ends.isValid(certificate)) return undefined;
-    return changed === undefined || isTrusted(certificate, changed) ? callerOf(certificate) : undefined;
+    const certificate = validCertificate(shown.connection, this.#env);
+    return certificate && callerOf(certificate);
   }
 }
 
 /** A token takes precedence, because the certificate may belong to the machine on which the caller works. */
-function shownOf(authorization: unknown, certificate: PeerCertificate | undefined): Shown {
+function shownOf(authorization: unknown, connection: Connection | undefined): Shown {
+  if (connection !== undefined) connection.usesToken = authorization !== undefined;
   if (authorization !== undefined) return { token: BEARER.exec(String(authorization))?.[1] ?? "" };
-  return certificate === undefined ? undefined : { certificate };
+  return connection && { connection };
+}
+
+/** Clients treat this like a lost connection: they call again, and are then judged by their present rights. */
+function callerChanged(): OpError {
+  return new OpError("DL_ERR_UNREACHABLE", "the stream has ended because its token has another role or name now");
 }
 
 const AUTHORIZATION = "authorization";

@@ -4,7 +4,7 @@
  * expected.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
+import { checkServerIdentity, createSecureContext, type DetailedPeerCertificate, type SecureContext } from "node:tls";
 import { errorText, OpError } from "../errors.js";
 import { HOST_PURPOSES } from "./identity.js";
 import { bad, type Contents } from "./watched.js";
@@ -114,9 +114,35 @@ export function trustsLess(after: Pick<Material, "pem">, before: Pick<Material, 
   return fingerprints(before).some((fingerprint) => !kept.has(fingerprint));
 }
 
-/** True if one of the CAs has directly signed the certificate. Only a new handshake can verify intermediate CAs. */
-export function isTrusted({ raw }: { readonly raw: Buffer }, { pem }: Pick<Material, "pem">): boolean {
-  return isSignedBy(new X509Certificate(raw), [], certificatesOf("caFile", "", pem.ca));
+/** The CAs above the certificate of a peer, from `getPeerCertificate(true)`, without the root. */
+export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certificate[] {
+  const issuers: X509Certificate[] = [];
+  let one: DetailedPeerCertificate | undefined = certificate.issuerCertificate;
+  // A root is its own issuer.
+  for (
+    ;
+    one !== undefined && one !== one.issuerCertificate && issuers.length < CHAIN_MAX;
+    one = one.issuerCertificate
+  ) {
+    issuers.push(new X509Certificate(one.raw));
+  }
+  return issuers.filter(({ ca }) => ca);
+}
+
+/** True if a certificate that a handshake has verified still leads to one of the CAs, through `intermediates`. */
+export function isTrusted(
+  { raw }: { readonly raw: Buffer },
+  intermediates: readonly X509Certificate[],
+  { pem }: Pick<Material, "pem">,
+): boolean {
+  const authorities = certificatesOf("caFile", "", pem.ca);
+  // All paths count, because an intermediate CA may have certificates from both the old and the new root.
+  const reached = [new X509Certificate(raw)];
+  for (const one of reached) {
+    if (isSignedBy(one, [], authorities)) return true;
+    reached.push(...intermediates.filter((issuer) => !reached.includes(issuer) && isIssuedBy(one, issuer)));
+  }
+  return false;
 }
 
 /**

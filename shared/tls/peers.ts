@@ -2,11 +2,11 @@
  * Disconnects a peer if its certificate expires, or its CA is removed, while the connection is open. The TLS handshake
  * verifies a certificate only once. A peer with a valid certificate connects again.
  */
-import type { PeerCertificate, TLSSocket } from "node:tls";
+import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
 import type { Env, TimerHandle } from "../env/env.js";
 import type { Certificates } from "./certificates.js";
 import { hasExpired } from "./ends.js";
-import { isTrusted, type Material, trustsLess } from "./material.js";
+import { intermediatesOf, isTrusted, type Material, trustsLess } from "./material.js";
 
 /** How often expiry is checked. */
 const REVIEW_MS = 5_000;
@@ -18,7 +18,7 @@ const GRACE_MS = 10_000;
 
 export class TlsPeers {
   /** Verified certificates, by open socket. */
-  readonly #certificates = new Map<TLSSocket, PeerCertificate>();
+  readonly #certificates = new Map<TLSSocket, DetailedPeerCertificate>();
   readonly #timer: TimerHandle;
   readonly #unfollow: () => void;
   #material: Material;
@@ -33,7 +33,7 @@ export class TlsPeers {
 
   /** Checks the peer of a socket whose handshake has succeeded, until the socket closes. */
   add(socket: TLSSocket): void {
-    this.#certificates.set(socket, socket.getPeerCertificate());
+    this.#certificates.set(socket, socket.getPeerCertificate(true));
     socket.once("close", () => this.#certificates.delete(socket));
   }
 
@@ -45,10 +45,11 @@ export class TlsPeers {
   #renew(material: Material): void {
     const before = this.#material;
     this.#material = material;
-    if (trustsLess(material, before)) this.#disconnect((certificate) => !isTrusted(certificate, material));
+    if (!trustsLess(material, before)) return;
+    this.#disconnect((certificate) => !isTrusted(certificate, intermediatesOf(certificate), material));
   }
 
-  #disconnect(isRefused: (certificate: PeerCertificate) => boolean): void {
+  #disconnect(isRefused: (certificate: DetailedPeerCertificate) => boolean): void {
     for (const [socket, certificate] of this.#certificates) if (isRefused(certificate)) socket.destroy();
   }
 }

@@ -1,0 +1,21 @@
+/** Lets the open calls of a connection finish after either side has announced that it accepts no new ones. */
+import type { Http2Session } from "node:http2";
+
+/** The part of a session that the keepalive of grpc-js uses. */
+export interface Pinging {
+  ping(done: (error: Error | null) => void): boolean;
+}
+
+/**
+ * Node fails every ping of a session that is closing, and grpc-js then destroys the session with its calls (grpc-node
+ * issue 3068). The peer must also acknowledge an empty SETTINGS frame, so that frame serves as the ping.
+ */
+export function pingWhileClosing(session: Http2Session): void {
+  const pinging: Pinging = session;
+  const ping = pinging.ping.bind(session);
+  pinging.ping = (done) => {
+    if (!session.closed) return ping(done);
+    session.settings({}, done);
+    return true;
+  };
+}

@@ -1,0 +1,90 @@
+/**
+ * The open TLS connections of a server, with the certificate of each. TLS checks a certificate only in the handshake,
+ * and a resumed session skips even that, so the server must notice by itself when one expires or loses its CA.
+ *
+ * Invariant: a connection is judged by its own certificate only.
+ */
+import type { X509Certificate } from "node:crypto";
+import type { PeerCertificate, TLSSocket } from "node:tls";
+import type { Env } from "../env/env.js";
+import { hasExpired, intermediatesOf, isTrusted, type Material } from "../tls/index.js";
+
+/** A connection is closed this long before its certificate expires, so that the client presents its renewed one. */
+const RENEW_AHEAD_MS = 20_000;
+/** Number of intermediate CAs that are remembered for resumed sessions. */
+const INTERMEDIATES_MAX = 256;
+
+export interface Connection {
+  /** Undefined if the client has presented none. */
+  readonly certificate: PeerCertificate | undefined;
+  /** False if the handshake has refused the certificate, or its CA was removed since. */
+  isTrusted: boolean;
+  /** A token takes precedence, so the certificate of such a connection does not matter. */
+  usesToken: boolean;
+}
+
+/** Undefined unless the connection has a certificate that is valid now. */
+export function validCertificate(connection: Connection, env: Pick<Env, "wallClockMs">): PeerCertificate | undefined {
+  const { certificate } = connection;
+  return certificate !== undefined && connection.isTrusted && !hasExpired(certificate, env) ? certificate : undefined;
+}
+
+/** `Key` is the object that stands for a connection in the server, such as its socket. */
+export class Connections<Key extends { once(event: "close", listener: () => void): unknown }> {
+  readonly #env: Pick<Env, "wallClockMs">;
+  readonly #open = new Map<Key, Connection & { readonly intermediates: readonly X509Certificate[] }>();
+  /** By fingerprint, the most recently presented last. A resumed session has only the client's own certificate. */
+  readonly #intermediates = new Map<string, X509Certificate>();
+
+  constructor(env: Pick<Env, "wallClockMs">) {
+    this.#env = env;
+  }
+
+  /** Follows a connection whose handshake is complete, until it closes. */
+  add(key: Key, socket: Pick<TLSSocket, "authorized" | "getPeerCertificate">): void {
+    const presented = socket.getPeerCertificate(true);
+    // A resumed session without a certificate counts as authorized, and has an empty one.
+    const certificate = presented?.raw === undefined ? undefined : presented;
+    const isVerified = certificate !== undefined && socket.authorized;
+    const intermediates = isVerified ? intermediatesOf(certificate) : [];
+    for (const intermediate of intermediates) this.#remember(intermediate);
+    this.#open.set(key, { certificate, intermediates, isTrusted: isVerified, usesToken: false });
+    key.once("close", () => this.#open.delete(key));
+  }
+
+  /** Undefined if the connection has closed. */
+  of(key: Key): Connection | undefined {
+    return this.#open.get(key);
+  }
+
+  /** Stops trusting certificates that lead to no CA of `material`. Returns the connections that relied on them. */
+  distrust(material: Material): Key[] {
+    const lost: Key[] = [];
+    const known = [...this.#intermediates.values()];
+    for (const [key, connection] of this.#open) {
+      const { certificate, intermediates } = connection;
+      if (certificate === undefined || !connection.isTrusted) continue;
+      connection.isTrusted = isTrusted(certificate, [...intermediates, ...known], material);
+      if (!connection.isTrusted && !connection.usesToken) lost.push(key);
+    }
+    return lost;
+  }
+
+  /** True if the client relies on a certificate that is refused, or soon will be. It may have a better one by now. */
+  needsHandshake(key: Key): boolean {
+    const connection = this.#open.get(key);
+    if (connection?.certificate === undefined || connection.usesToken) return false;
+    return !connection.isTrusted || hasExpired(connection.certificate, this.#env, -RENEW_AHEAD_MS);
+  }
+
+  keys(): Key[] {
+    return [...this.#open.keys()];
+  }
+
+  #remember(intermediate: X509Certificate): void {
+    this.#intermediates.delete(intermediate.fingerprint256);
+    this.#intermediates.set(intermediate.fingerprint256, intermediate);
+    const [oldest = ""] = this.#intermediates.keys();
+    if (this.#intermediates.size > INTERMEDIATES_MAX) this.#intermediates.delete(oldest);
+  }
+}
