@@ -1,7 +1,7 @@
 /** TCP with mutual TLS: the transport suite, and the errors that both sides get if their certificates do not match. */
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
-import { connect } from "node:net";
+import { connect, Socket } from "node:net";
 import { after, test } from "node:test";
 import { createSecureContext } from "node:tls";
 import type { Env } from "../../shared/env/env.js";
@@ -191,4 +191,24 @@ test("a silent or invalid client of a host with TLS is disconnected, and others 
     await b.recorder.until(() => b.recorder.received.length === 1);
   };
   await pair([TLS, TLS], quiet, clock.env);
+});
+
+test("hosts with an intermediate CA and an empty subject stay connected when another CA is removed", async (t) => {
+  const old = new TestCa("old CA");
+  t.after(() => old.remove());
+  const caFile = ca.path("with-old.crt");
+  writeFileSync(caFile, Buffer.concat([readFileSync(old.caFile), readFileSync(ca.caFile)]));
+  const files = ca.issue("below", { subject: "/", issuer: ca.issueCa("issuing") });
+  const certificates = openCertificates({ ...files, caFile }, "host", env);
+  const link = { certificates, checkHostName: true };
+  await pair([link, link], async (c, a, b) => {
+    c.send(a, b.address, numbered(1));
+    await b.recorder.until(() => b.recorder.received.length === 1);
+    const destroy = t.mock.method(Socket.prototype, "destroy");
+    copyFileSync(ca.caFile, caFile);
+    await certificates.look();
+    assert.equal(destroy.mock.callCount(), 0);
+    c.send(a, b.address, numbered(2));
+    await b.recorder.until(() => b.recorder.received.length === 2);
+  });
 });

@@ -201,7 +201,8 @@ function checkOwn(
   }
   checkDates(certFile, own, wallClockMs);
   if (!isSignedBy(own, between, authorities)) {
-    const issuer = own.issuer.replaceAll("\n", ", ");
+    // Node has no `issuer` for a self-signed certificate with an empty subject.
+    const issuer = (own.issuer ?? "").replaceAll("\n", ", ");
     bad("certFile", certFile, `is not signed by a CA of ${caFile}`, `the CA "${issuer}" there`);
   }
   const purposes: readonly string[] = own.keyUsage ?? [];

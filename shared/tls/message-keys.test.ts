@@ -138,3 +138,28 @@ test("other key types can sign, too; an RSA key causes a warning at the start", 
     assert.match(lines.pop() ?? "RSA key", /RSA key/);
   }
 });
+
+test("a certificate with an empty subject signs, and is known by its other names", () => {
+  const { keys } = keysOf(good);
+  const nameless = ca.issue("nameless", { subject: "/", names: "critical,DNS:a.example" });
+  assert.equal(keys.whyUnverified(text, keysOf(nameless).keys.sign(text)), "");
+  assert.match(keys.whyUnverified(Buffer.from("other"), signedWith(nameless)), /^DNS:a\.example signed another/);
+});
+
+test("a CA that was renewed with its key holds after its previous certificate has ended", () => {
+  const [ending, renewed] = [ca.renewed(1), ca.renewed(20)];
+  for (const order of [
+    [ending, renewed],
+    [renewed, ending],
+  ]) {
+    const caFile = ca.path("twice.crt");
+    writeFileSync(caFile, Buffer.concat(order));
+    const clock = { aheadDays: 0 };
+    const { keys } = keysOf({ ...good, caFile }, silentLogger, () => Date.now() + clock.aheadDays * DAY_MS);
+    const verdicts = [0, 2, 21].map((days) => {
+      clock.aheadDays = days;
+      return keys.whyUnverified(text, signedWith(good));
+    });
+    assert.deepEqual(verdicts, ["", "", "the certificate of good has expired"]);
+  }
+});

@@ -74,12 +74,14 @@ export class MessageKeys {
   /** Returns "" if a host or master of the deployment signed the text, otherwise the reason for people. */
   whyUnverified(text: Uint8Array, { certificates, signature }: Signature): string {
     const bytes = Buffer.concat(certificates).toString("latin1");
-    const known = this.#trusted.get(bytes);
-    const trusted = known ?? checkChain(certificates, this.#own.authorities);
-    if (typeof trusted === "string") return trusted;
-    if (known === undefined) this.#remember(bytes, trusted);
-    const { name, key, fromMs, untilMs } = trusted;
     const nowMs = this.#env.wallClockMs();
+    const known = this.#trusted.get(bytes);
+    // When a certificate of the chain has ended, a renewed copy of it may take its place.
+    const isCurrent = known !== undefined && known.fromMs <= nowMs && nowMs <= known.untilMs;
+    const trusted = isCurrent ? known : checkChain(certificates, this.#own.authorities, nowMs);
+    if (typeof trusted === "string") return trusted;
+    if (!isCurrent) this.#remember(bytes, trusted);
+    const { name, key, fromMs, untilMs } = trusted;
     if (nowMs > untilMs) return `the certificate of ${name} has expired`;
     if (nowMs < fromMs) return `the certificate of ${name} is not valid yet`;
     return isSigned(text, key, signature) ? "" : `${name} signed another message, or this one was changed or repeated`;
@@ -104,6 +106,7 @@ function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: Material)
 function checkChain(
   certificates: readonly Uint8Array[],
   authorities: readonly X509Certificate[],
+  nowMs: number,
 ): TrustedCertificate | string {
   let parsed: X509Certificate[];
   try {
@@ -113,8 +116,8 @@ function checkChain(
   }
   const [own, ...between] = parsed;
   if (own === undefined) return "it has no certificate";
-  const [, name = own.subject.replaceAll("\n", ", ")] = /^CN=(.+)$/m.exec(own.subject) ?? [];
-  const chain = chainOf(own, between, authorities);
+  const name = nameOf(own);
+  const chain = chainOf(own, validFirst(between, nowMs), validFirst(authorities, nowMs));
   // Only a CA may issue: a client could otherwise issue a host's certificate with its own key.
   const mayIssue = (issuer: X509Certificate): boolean =>
     issuer.ca || (authorities.includes(issuer) && isVersion1(issuer));
@@ -128,6 +131,19 @@ function checkChain(
     fromMs: Math.max(...chain.map(({ validFrom }) => Date.parse(validFrom))),
     untilMs: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))),
   };
+}
+
+/** Node has no `subject` for a certificate whose names are only in subjectAltName, as cert-manager issues it. */
+function nameOf({ subject, subjectAltName }: Partial<X509Certificate>): string {
+  if (!subject) return subjectAltName ?? "a holder without a name";
+  return /^CN=(.+)$/m.exec(subject)?.[1] ?? subject.replaceAll("\n", ", ");
+}
+
+/** A CA that was renewed with its key has several certificates. As in OpenSSL, one that is valid now counts. */
+function validFirst(certificates: readonly X509Certificate[], nowMs: number): X509Certificate[] {
+  const isValid = (one: X509Certificate): boolean =>
+    Date.parse(one.validFrom) <= nowMs && nowMs <= Date.parse(one.validTo);
+  return certificates.toSorted((a, b) => Number(isValid(b)) - Number(isValid(a)));
 }
 
 /** `purposes` is Node's `X509Certificate.keyUsage`, which despite its name holds the extended key usage. */
