@@ -21,7 +21,9 @@ new_key() {
 }
 
 self_signed() { # key, subject, certificate
-  openssl req -x509 -new -key "$1" -days 3650 -subj "$2" -config "$work/ca.cnf" -out "$3"
+  # The id is the last line of the key's file. The key of an earlier release has none, and its CA keeps its name.
+  id=$(sed -n 's/^CA id://p' "$1")
+  openssl req -x509 -new -key "$1" -days 3650 -subj "$2$id" -config "$work/ca.cnf" -out "$3"
 }
 
 new_ca() { # file name, subject
@@ -31,6 +33,8 @@ new_ca() { # file name, subject
   elif [ "$1" = "$ca" ] || [ ! -e "$1.crt" ] || [ -e "$1.key.new" ]; then
     # A CA that signs nothing now is kept without its key, because running processes trust it.
     new_key "$1.key.new"
+    # TLS finds an issuer by its name, so two CAs need different names while one replaces the other.
+    echo "CA id: $(openssl rand -hex 6)" >> "$1.key.new"
     self_signed "$1.key.new" "$2" "$1.crt"
     mv "$1.key.new" "$1.key"
   fi
@@ -69,11 +73,14 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 printf '%s\n' '[req]' 'distinguished_name=dn' 'x509_extensions=ca' '[dn]' '[ca]' \
-  'basicConstraints=critical,CA:TRUE' 'keyUsage=critical,keyCertSign,cRLSign' > "$work/ca.cnf"
+  'basicConstraints=critical,CA:TRUE' 'keyUsage=critical,keyCertSign,cRLSign' 'subjectKeyIdentifier=hash' > "$work/ca.cnf"
 new_ca ca "/CN=drumline CA"
 new_ca nats-ca "/CN=drumline NATS CA"
 
 printf 'extendedKeyUsage=%s\n%s\n' "$purposes" "${names:+subjectAltName=$names}" > "$work/extensions"
+if openssl x509 -in "$ca.crt" -noout -text | grep -q 'Subject Key Identifier'; then
+  printf '%s\n' 'subjectKeyIdentifier=hash' 'authorityKeyIdentifier=keyid' >> "$work/extensions"
+fi
 new_key "$work/tls.key"
 openssl req -new -key "$work/tls.key" -subj "$subject" -config "$work/ca.cnf" -out "$work/request"
 openssl x509 -req -in "$work/request" -CA "$ca.crt" -CAkey "$ca.key" -set_serial "0x$(openssl rand -hex 16)" \

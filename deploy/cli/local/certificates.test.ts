@@ -1,7 +1,7 @@
 /** Tests `drumline certificates`, and that `tlsDir` finds the right files in what it makes. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -106,4 +106,28 @@ test("a command takes the operator's certificate, or the only one; the path may 
   cpSync(join(certs, "b"), join(base, "on-b", "b"), { recursive: true });
   writeFileSync(file, "tlsDir: on-b\n");
   assert.equal(credentialsOf(file).tls?.certFile, join(base, "on-b", "b", "tls.crt"));
+});
+
+test("a renewal keeps further names and roles, unless the command gives others", async () => {
+  await runCertificates(output, certs, ["k=k.example,10.0.0.9,fd00::9"], { client: ["bob=read", "client=web"] });
+  const names = certificateOf("k").subjectAltName;
+  await runCertificates(output, certs, ["k"], {});
+  await runCertificates(output, certs, [], { client: ["bob"] });
+  assert.deepEqual([certificateOf("k").subjectAltName, roleOf("bob"), roleOf("client")], [names, "read", "web"]);
+  await runCertificates(output, certs, ["k="], { client: ["client=data", "b"] });
+  assert.deepEqual([certificateOf("k").checkHost("k.example"), roleOf("client")], [undefined, "data"]);
+  assert.equal(roleOf("b"), "data", "a caller does not inherit the rights of a machine of the same name");
+  await runCertificates(output, certs, ["b"], { client: [] });
+});
+
+test("each new CA has its own name, and the key of an earlier release keeps the name of its CA", async () => {
+  const next = join(base, "next");
+  const subjectIn = (directory: string): string => new X509Certificate(readFileSync(join(directory, "ca.crt"))).subject;
+  await runCertificates(output, next, ["a"], { client: [] });
+  assert.notEqual(subjectIn(next), subjectIn(certs));
+  const key = createPrivateKey(readFileSync(join(next, "ca.key")));
+  writeFileSync(join(next, "ca.key"), key.export({ type: "sec1", format: "pem" }));
+  rmSync(join(next, "ca.crt"));
+  await runCertificates(output, next, ["a"], { client: [] });
+  assert.equal(subjectIn(next), "CN=drumline CA");
 });

@@ -3,8 +3,9 @@
  * names first, and then has deploy/certificates.sh make each.
  */
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync } from "node:fs";
-import { isIP } from "node:net";
+import { X509Certificate } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { isIP, SocketAddress } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -12,13 +13,18 @@ import { invalid } from "../../../shared/codec/arguments.js";
 import { splitList } from "../../../shared/codec/host-port.js";
 import { ADMIN_CERTIFICATE } from "../../../shared/config/tls-directory.js";
 import { errorText, OpError, systemCode } from "../../../shared/errors.js";
-import { isRole, ROLES } from "../../../shared/tls/identity.js";
+import { callerOf, isRole, ROLES } from "../../../shared/tls/identity.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
 /** The script is in the source folder, while this file runs in dist. */
 const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
-const DEFAULT_CLIENTS = [`${ADMIN_CERTIFICATE}=admin`, "client=data"];
+const DEFAULT_CLIENTS: readonly Order[] = [
+  { kind: "client", name: ADMIN_CERTIFICATE, more: ["admin"], isDefault: true },
+  { kind: "client", name: "client", more: ["data"], isDefault: true },
+];
+/** The script adds these to the names of every machine. */
+const LOCAL_NAMES = ["localhost", "127.0.0.1"];
 const NAME = /^[A-Za-z0-9_][\w-]*(\.[\w-]+)*$/;
 /** The limit of X.509 for the name in a subject. */
 const NAME_CHARS_MAX = 64;
@@ -35,6 +41,8 @@ interface Order {
   readonly name: string;
   /** Further names of a machine, or the role of a client. */
   readonly more: readonly string[];
+  /** The command line does not give `more`, so a renewal keeps what the certificate has. */
+  readonly isDefault: boolean;
 }
 
 /** The standard text and advice of its code are about replicas. */
@@ -59,10 +67,12 @@ export async function runCertificates(
   if (machines.length === 0 && flags.client === undefined) {
     throw invalid("the machines are missing: drumline certificates DIRECTORY a b c");
   }
-  const orders = [...machines.flatMap(machinesOf), ...(flags.client ?? DEFAULT_CLIENTS).map(clientOf)];
+  const orders = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
   checkNames(orders);
   await prepare(directory);
-  for (const { kind, name, more } of orders) {
+  for (const order of orders) {
+    const { kind, name } = order;
+    const more = (order.isDefault ? keptOf(directory, order) : undefined) ?? order.more;
     await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
       const why = String(Object(error).stderr ?? "").trim() || errorText(error);
       throw new NotMade(`the certificate of ${name} was not made: ${why}`);
@@ -87,11 +97,15 @@ function machinesOf(word: string): Order[] {
   const names = at < 0 ? splitList(word) : [word.slice(0, at)];
   const more = at < 0 ? [] : splitList(word.slice(at + 1));
   for (const name of names.length === 0 ? [word] : [...names, ...more]) {
-    const isName = NAME.test(name) && !/^[\d.]+$/.test(name);
-    if (isName || (isIP(name) !== 0 && !name.includes("%"))) continue;
+    if (isMachineName(name)) continue;
     throw invalid(`machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`);
   }
-  return names.map((name) => ({ kind: "host", name, more }));
+  return names.map((name) => ({ kind: "host", name, more, isDefault: at < 0 }));
+}
+
+function isMachineName(name: string): boolean {
+  const isName = NAME.test(name) && !/^[\d.]+$/.test(name);
+  return isName || (isIP(name) !== 0 && !name.includes("%"));
 }
 
 function clientOf(word: string): Order {
@@ -101,7 +115,27 @@ function clientOf(word: string): Order {
       `client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${ROLES.join(", ")}`,
     );
   }
-  return { kind: "client", name, more: [role] };
+  return { kind: "client", name, more: [role], isDefault: word === name };
+}
+
+/** The further names or the role of the existing certificate. Undefined if there is none of this kind. */
+function keptOf(directory: string, { kind, name }: Order): readonly string[] | undefined {
+  let certificate: X509Certificate;
+  try {
+    certificate = new X509Certificate(readFileSync(join(directory, name, "tls.crt")));
+  } catch {
+    // There is no certificate yet, or it is damaged. The command prints the names or the role that the new one gets.
+    return undefined;
+  }
+  const caller = callerOf(certificate.toLegacyObject());
+  if (caller === undefined || caller.isHost !== (kind === "host")) return undefined;
+  if (kind === "client") return [caller.role];
+  const plain = (one: string): string =>
+    isIP(one) === 6 ? new SocketAddress({ address: one, family: "ipv6" }).address : one;
+  const names = (certificate.subjectAltName ?? "")
+    .split(", ")
+    .map((entry) => plain(entry.replace(/^(DNS|IP Address):/, "")));
+  return names.filter((one) => isMachineName(one) && ![plain(name), ...LOCAL_NAMES].includes(one));
 }
 
 function checkNames(orders: readonly Order[]): void {
