@@ -3,6 +3,7 @@
  * message of the MalformedError.
  */
 import { MalformedError } from "../codec/bytes.js";
+import { escaped } from "../codec/escape.js";
 import { LIMITS } from "../limits.js";
 import { isSafeUint } from "../types/ids.js";
 
@@ -34,9 +35,12 @@ export function optionalName(value: Maybe<string>, what: string): string {
   return bounded(value ?? "", LIMITS.wireNameCharsMax, what);
 }
 
-/** Free text; "" if absent. */
+/**
+ * Free text; "" if absent. It may quote an application's exception, and masters put it into sentences for terminals, so
+ * its control characters are escaped.
+ */
 export function text(value: Maybe<string>, what: string): string {
-  return bounded(value ?? "", LIMITS.wireTextCharsMax, what);
+  return value ? cut(escaped(bounded(value, LIMITS.wireTextCharsMax, what))) : "";
 }
 
 /**

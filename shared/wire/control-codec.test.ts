@@ -452,3 +452,14 @@ test("free text above the receiver's limit is truncated by the sender", () => {
   assert.equal(detail.length, 4096);
   assert.ok(detail.endsWith("x…"));
 });
+
+test("the receiver escapes control characters in free text, within the limit of such text", () => {
+  const result = { requestId: "r", hostId: "h", ok: false, code: "DL_ERR_REJECTED" };
+  const detailOf = (detail: string): string => decodeHostResult(encodeHostResult({ ...result, detail })).detail;
+  assert.equal(detailOf("\x1b[2J\nall well"), "\\u001b[2J\\nall well");
+  assert.equal(detailOf("\x1b".repeat(4096)).length, 4096);
+  const [info] = fc.sample(nodeHostInfo, 1);
+  assert.ok(info !== undefined);
+  const report = encodeNodeHostInfo({ ...info, clusterInfo: [{ ...ROW, fault: "\x1b[2J" }] });
+  assert.equal(decodeNodeHostInfo(report).clusterInfo[0]?.fault, "\\u001b[2J");
+});
