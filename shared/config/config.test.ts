@@ -346,3 +346,15 @@ test("no message shows a password", () => {
   const loaded = loadConfig("nodehost", sources({ yaml: "nats: nats://u:hunter2@secret@host/\n" }));
   assert.doesNotMatch(JSON.stringify(describeConfig(loaded)), /hunter2|secret/);
 });
+
+test("a secret in a flag causes a warning that names its variable, and one in a variable causes none", () => {
+  const warnings = (parts: Parameters<typeof sources>[0]): string =>
+    loadConfig("nodehost", sources(parts)).warnings.join();
+  assert.match(
+    warnings({ flags: { natsUser: "u", natsPassword: "hidden" } }),
+    /process list.* DRUMLINE_NATS_PASSWORD /,
+  );
+  assert.match(warnings({ flags: { natsToken: "hidden" } }), /process list.* DRUMLINE_NATS_TOKEN /);
+  assert.match(warnings({ flags: { nats: "nats://u:hidden@a" } }), /^(?!.*hidden).*process list.* DRUMLINE_NATS /);
+  assert.equal(warnings({ flags: { nats: "nats://a" }, env: { DRUMLINE_NATS_TOKEN: "hidden" } }), "");
+});

@@ -45,8 +45,10 @@ const common = {
   masters: masterList.optional().describe("host:port of each master's Raft port; a bare port means this machine"),
   nats: natsServers.default(["nats://127.0.0.1:4222"]).describe("NATS servers"),
   natsUser: text("expected a user name").optional().describe("NATS user"),
-  natsPassword: secret("expected a password").optional().describe("NATS password"),
-  natsToken: secret("expected a token").optional().describe("NATS token"),
+  natsPassword: secret("expected a password")
+    .optional()
+    .describe("NATS password; as a flag it shows in the process list"),
+  natsToken: secret("expected a token").optional().describe("NATS token; as a flag it shows in the process list"),
   natsCreds: file("a creds file").describe("NATS creds file, read again for each connection"),
   natsNkey: file("an nkey seed file").describe("NATS nkey seed file"),
   natsCa: file("a PEM file").describe("CA of the NATS servers; turns TLS on"),

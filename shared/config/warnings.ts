@@ -5,7 +5,7 @@
  * its data where it left it.
  */
 import { parseHostPort } from "../codec/host-port.js";
-import { type Configs, NO_EFFECT, type ProcessKind } from "./schema.js";
+import { type Configs, NO_EFFECT, type ProcessKind, settingsOf } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 
 /** Settings that only take effect together with another one. */
@@ -38,10 +38,21 @@ export function warningsOf(
       ...(needed === undefined || values[needed] !== undefined ? [] : [`has no effect without ${needed}`]),
       ...(key === "listenHost" ? unboundAddresses(config) : []),
       ...(SECRETS.has(key) || key === "nats" ? [] : textWarnings(values[key])),
+      ...(origin.startsWith("--") && holdsSecret(key, values[key]) ? [visibleSecret(kind, key)] : []),
       ...(key === "labels" && "labels" in config ? labelWarnings(config.labels) : []),
     ];
     return found.map((text) => `${key} (from ${origin}) ${text}`);
   });
+}
+
+/** The address of a NATS server may begin with a user and a password. */
+function holdsSecret(key: string, value: unknown): boolean {
+  return SECRETS.has(key) || (key === "nats" && String(value).includes("@"));
+}
+
+function visibleSecret(kind: ProcessKind, key: string): string {
+  const variable = settingsOf(kind).find((setting) => setting.key === key)?.env;
+  return `shows its secret in the process list: set it in the variable ${variable} or in drumline.yaml, or use natsCreds`;
 }
 
 function textWarnings(value: unknown): string[] {

@@ -7,6 +7,7 @@ import { ConfigError } from "../../../shared/config/load.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
+import { openAddresses } from "../process/process-setup.js";
 
 export async function runConfigPrint(
   output: Output,
@@ -19,6 +20,12 @@ export async function runConfigPrint(
   }
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
   for (const text of loaded.warnings) output.note(`warning: ${text}`);
+  // Without `ports` the addresses have no port yet.
+  const open = openAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
+  if (open.length > 0) {
+    const where = [...new Set(open)].join(" or ");
+    output.note(`warning: whoever reaches ${where} may do everything: there are no certificates (tlsDir)`);
+  }
   const rows = describeConfig(loaded);
   const shown = rows.map((row) => (missing.has(row.key) ? { ...row, value: "", origin: "missing" } : row));
   if (output.json) output.object({ kind, settings: shown });
@@ -34,7 +41,7 @@ export async function runConfigPrint(
  */
 const TOLD_AT_START: Readonly<Record<string, string>> = { data: "-", ports: "0" };
 
-async function loadedFor(kind: ProcessKind, flags: Flags, configPath: string | undefined) {
+async function loadedFor(kind: Exclude<ProcessKind, "serve">, flags: Flags, configPath: string | undefined) {
   const missing = new Set<string>();
   const filled: Record<string, unknown> = { ...flags };
   for (;;) {

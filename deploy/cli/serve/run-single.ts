@@ -4,7 +4,7 @@ import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { readServeFile } from "../../server/directory.js";
 import { asMain, MAIN } from "../../server/names.js";
-import { SINGLE_DEFAULTS, SINGLE_KEYS } from "../../server/settings.js";
+import { SINGLE_DEFAULTS, SINGLE_KEYS, securityOf } from "../../server/settings.js";
 import { type Single, startSingle } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
@@ -87,7 +87,8 @@ function tell({ output, config }: Serving, { addresses, deploymentId, hostId }: 
   output.line(`deployment ${deploymentId} ready, with one copy of its data in ${data}`);
   if (hasMain) output.line(`Programs:  connect(${JSON.stringify(api)})`);
   else output.line(`A shard:   npx drumline shard create --app kv --voters 1 ${master}`);
-  if (objects !== undefined) output.line(`Over HTTP: http://${objects}/${MAIN}/TYPE/KEY/METHOD`);
+  const scheme = securityOf(config.values) === undefined ? "http" : "https";
+  if (objects !== undefined) output.line(`Over HTTP: ${scheme}://${objects}/${MAIN}/TYPE/KEY/METHOD`);
   output.line(`Dashboard: http://${http}/`);
   output.line(`Commands:  npx drumline status ${master}`);
 }

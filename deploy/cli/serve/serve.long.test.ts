@@ -1,5 +1,6 @@
 /** Tests `drumline serve` and `open` as processes: kills during the first start, certificates, and the watchdog. */
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -10,7 +11,7 @@ import { MAIN } from "../../../test/e2e/kit.js";
 import { Terminals } from "../../../test/e2e/kit-terminal.js";
 import { runProgram } from "../../../test/kit/child.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { HANG_MS } from "../../../test/kit/wait.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { open } from "../../server/index.js";
 import { DrumlineProcess } from "../local/child-process.js";
 
@@ -116,4 +117,15 @@ await drumline.object(Counter, "a").spin();`,
   const { code, errors } = await runProgram(["spin.mjs"], { cwd, stallMs: HANG_MS });
   assert.equal(code, "SIGKILL");
   assert.match(errors, /counter\.spin has not returned for 200 ms/);
+});
+
+test("with certificates it prints an https address", async (t) => {
+  assert.equal((await terminals.run("certificates own-certs 127.0.0.1")).code, 0);
+  const args = ["serve", MODULE, "--data", "https", "--ports", "0", "--objects-port", "0", "--tls-dir", "own-certs"];
+  const child = spawn(process.execPath, [MAIN, ...args, "--shards", "1"], { cwd, stdio: ["ignore", "pipe", "ignore"] });
+  t.after(() => child.kill("SIGKILL"));
+  let printed = "";
+  child.stdout.on("data", (bytes: Buffer) => (printed += bytes));
+  await eventually("it is ready", () => printed.includes("Commands:"));
+  assert.match(printed, /Over HTTP: https:\/\//);
 });
