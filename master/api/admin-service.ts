@@ -4,7 +4,7 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, CallLimits, demandRole, Guard } from "../../shared/access/index.js";
+import { Access, CallLimits, demandRole, Guard, portWarning } from "../../shared/access/index.js";
 import { publicServer } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { inSlices } from "../../shared/env/time-slices.js";
@@ -99,7 +99,9 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   server.addService(MASTER_SERVICE, serve(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
   const address = await bindServer(server, options.address, guard);
   limits.limitConnections(server);
+  const removePort = master.certificates.addPort(() => portWarning(address, guard));
   const close = async (): Promise<void> => {
+    removePort();
     forwarder.close();
     guard?.close();
     await closeServer(server);

@@ -62,7 +62,8 @@ export async function* downloadBackup(context: OrderContext, mastersOnly: boolea
 /** What the leading master cannot know of this one from shard 0. */
 function describeMaster({ backups, certificates }: Master) {
   const { expiresAtMs = 0, caExpiresAtMs = 0 } = certificates.own ?? {};
-  return { certificateExpiresAtMs: expiresAtMs, caExpiresAtMs, runningBackupId: backups.running?.id ?? "" };
+  const access = { certificateExpiresAtMs: expiresAtMs, caExpiresAtMs, accessWarnings: certificates.warnings };
+  return { ...access, runningBackupId: backups.running?.id ?? "" };
 }
 
 /** The calls about the machine of this master, which it answers whether it leads or not. */

@@ -1,5 +1,6 @@
-/** Tests that the status and the metrics have the expiry of the certificates of all masters and hosts. */
+/** Tests that the status has the expiry of the certificates of all masters and hosts, and the files that they refuse. */
 import assert from "node:assert/strict";
+import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
@@ -16,8 +17,13 @@ import { startAdminService } from "./index.js";
 
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 
-test("the status has the days left of each master, each host and the CA", async (t) => {
+/** The interval at which files are read again, which the test shortens. */
+const POLL_MS = 10_000;
+
+test("the status has the days left of each master, each host and the CA, and refused files", async (t) => {
   const [ca, dir, env] = [new TestCa(), await tempDir(), createSteadyEnv()];
+  const every = env.timers.every.bind(env.timers);
+  t.mock.method(env.timers, "every", (ms: number, call: () => void) => every(ms === POLL_MS ? 50 : ms, call));
   const parts: { close(): unknown }[] = [{ close: () => ca.remove() }];
   t.after(async () => {
     for (const part of parts.reverse()) await part.close();
@@ -33,8 +39,11 @@ test("the status has the days left of each master, each host and the CA", async 
     const own = { bus: broker.createBus(name), raftAddress, dataDir: join(dir, name), mutualTls };
     const master = await Master.open({ ...common, ...own, members, timing: TIMING });
     parts.push(master);
-    const security = { mutualTls };
+    const tokenFile = ca.path(`${name}.tokens`);
+    writeFileSync(tokenFile, "", { mode: 0o600 });
+    const security = { mutualTls, tokenFile };
     parts.push(await startAdminService({ env, master, address, version: "test", settings: SETTINGS, security }));
+    chmodSync(tokenFile, 0o644);
   }
   const tls = ca.issue("h", { days: 10 });
   const master = { nats: broker.createBus("h"), reportIntervalMs: TIMING.reportIntervalMs };
@@ -56,4 +65,9 @@ test("the status has the days left of each master, each host and the CA", async 
     const seconds = (end?.expiresAtMs ?? 0) / 1000;
     assert.ok(metrics.includes(`drumline_certificate_expiry_timestamp_seconds{certificate="${label}"} ${seconds}\n`));
   }
+
+  await eventually("the status names the refusals", async () => {
+    const notes = (await admin.detailed.status()).accessNotes?.join("\n") ?? "";
+    return /^master 1: the previous tokens stay in force.*m1.tokens has mode 644.*\nmaster 2: .*m2.tokens/.test(notes);
+  });
 });

@@ -16,6 +16,7 @@ const DAY_MS = 24 * HOUR_MS;
 const OVERDUE_MS = 6 * HOUR_MS;
 const EXPIRING_DAYS = 21;
 const NAMED_MAX = 3;
+const NOTES_MAX = 10;
 
 /** `view` is undefined on a master that does not lead. It knows the backups, but only its own certificate. */
 export function protectionOf(master: Master, view: PlanView | undefined) {
@@ -23,10 +24,10 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
   const nowMs = options.env.wallClockMs();
   const { own } = certificates;
   const backup = backupStatus(backups.history, backups.schedule, nowMs);
-  if (own === undefined) return { backup };
   const masters = master.members().map((member) => ({
     holder: `master ${member.replicaId}`,
     expiry: member.replicaId === replicaId ? own : certificates.of(member.replicaId),
+    warnings: member.replicaId === replicaId ? certificates.warnings : certificates.warningsOf(member.replicaId),
   }));
   const successors = view && successorsOf(view);
   const hosts = [...master.store.view().hosts.values()].filter((one) => !one.removed && !successors?.has(one.hostId));
@@ -34,7 +35,22 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
     holder: `host ${hostId}`,
     expiry: view?.image.report(hostId)?.certificate,
   }));
-  return { backup, certificates: certificateStatus([...masters, ...holders], nowMs) };
+  const all = [...masters, ...holders];
+  return { backup, accessNotes: accessNotes(all), ...(own && { certificates: certificateStatus(all, nowMs) }) };
+}
+
+/** One line for each warning, with the processes that give it. */
+function accessNotes(holders: readonly Holder[]): string[] {
+  const byWarning = new Map<string, string[]>();
+  for (const { holder, warnings = [] } of holders) {
+    for (const warning of warnings) {
+      const names = byWarning.get(warning) ?? [];
+      names.push(holder);
+      byWarning.set(warning, names);
+    }
+  }
+  const lines = [...byWarning].map(([warning, names]) => `${someOf(names)}: ${warning}`);
+  return lines.length <= NOTES_MAX ? lines : [...lines.slice(0, NOTES_MAX), `and ${lines.length - NOTES_MAX} more`];
 }
 
 interface Schedule {
@@ -83,6 +99,8 @@ interface Holder {
   readonly holder: string;
   /** Undefined if it has not said. */
   readonly expiry: CertificateExpiry | undefined;
+  /** Its refused files and open ports. */
+  readonly warnings?: readonly string[] | undefined;
 }
 
 /**

@@ -3,4 +3,5 @@ export { CallLimits } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls, type OwnHost } from "./client.js";
 export { GrpcClient } from "./grpc-client.js";
 export { type HttpServer, isOwnName, listen } from "./http.js";
+export { portWarning } from "./port-warning.js";
 export { type Admission, CALLER_KEY, copyCaller, demandRole, Guard, type RoleTable, UnknownCaller } from "./server.js";

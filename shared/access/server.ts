@@ -133,6 +133,11 @@ export class Guard {
     this.#timer = env.timers.every(REVIEW_MS, () => this.#review());
   }
 
+  /** Why a changed token file is not in use. Undefined if it is. @internal */
+  get tokenRefusal(): string | undefined {
+    return this.#tokens?.refusal;
+  }
+
   credentials(): ServerCredentials {
     const provider = new GrpcCertificates(this.#certificates);
     return experimental.createCertificateProviderServerCredentials(provider, provider, false);

@@ -39,6 +39,7 @@ export function openCertificates(
     else env.logger.error({ certFile }, "the certificate has expired: peers refuse new connections");
   };
   return new Watched({
+    kind: "certificates",
     paths: { caFile, certFile, keyFile },
     env,
     deleted: "refused",

@@ -18,9 +18,11 @@ test("only the CA that has signed the certificate counts, and a renewal reaches 
   writeFileSync(files.caFile, [unrelated, ca.caFile].map((file) => readFileSync(file, "utf8")).join(""));
   const real = createRealEnv();
   const values = new Map<string | undefined, number>();
-  const gauge = (_name: string, _help: string, labels?: Readonly<Record<string, string>>) => ({
+  const gauge = (name: string, _help: string, labels?: Readonly<Record<string, string>>) => ({
     ...real.metrics.gauge("", ""),
-    set: (value: number) => void values.set(labels?.["certificate"], value * 1000),
+    set: (value: number) => {
+      if (name === "drumline_certificate_expiry_timestamp_seconds") values.set(labels?.["certificate"], value * 1000);
+    },
   });
   const timers = { ...real.timers, every: (_ms: number, look: () => void) => real.timers.every(10, look) };
   const watch = new ExpiryWatch(files, { ...real, timers, metrics: { ...real.metrics, gauge } });

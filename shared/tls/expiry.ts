@@ -25,6 +25,11 @@ export class ExpiryWatch {
     this.close = this.#certificates.follow(publish);
   }
 
+  /** Why changed files of the certificate are not in use. Undefined if they are. */
+  get refusal(): string | undefined {
+    return this.#certificates.refusal;
+  }
+
   get current(): CertificateExpiry {
     const { expiresAtMs, caExpiresAtMs } = this.#certificates.current;
     return { expiresAtMs, caExpiresAtMs };

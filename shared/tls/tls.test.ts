@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
 import { connect, createServer } from "node:tls";
 import { TestCa } from "../../test/kit/certificates.js";
-import { type Logger, silentLogger } from "../env/env.js";
+import { type Logger, noMetrics, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { callerOf, callerWith, openCertificates, openTokens } from "./index.js";
 
@@ -266,4 +266,18 @@ test("tokens: only in a private file, never in an error; a removed one becomes i
     writeFileSync(file, line);
     assert.throws(open, (error) => problem.test(String(error)) && !String(error).includes(secret));
   }
+});
+
+test("a refused change of a file is told, also by a metric, until the file can be used again", async () => {
+  const path = ca.path("refused-tokens");
+  writeFileSync(path, `admin ann ${"a".repeat(32)}\n`, { mode: 0o600 });
+  const values: number[] = [];
+  const gauge = () => ({ ...noMetrics.gauge("", ""), set: (value: number) => void values.push(value) });
+  const tokens = openTokens(path, { ...createRealEnv({ logger: silentLogger }), metrics: { ...noMetrics, gauge } });
+  chmodSync(path, 0o644);
+  await tokens.look();
+  assert.match(tokens.refusal ?? "", /^the previous tokens stay in force.* has mode 644/);
+  chmodSync(path, 0o600);
+  await tokens.look();
+  assert.deepEqual([tokens.refusal, values], [undefined, [0, 1, 0]]);
 });

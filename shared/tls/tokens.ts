@@ -32,7 +32,7 @@ export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
     }
     return tableOf(tokenFile, decodeText(file.bytes, `tokenFile ${tokenFile}`));
   };
-  return new Watched({ paths: { tokenFile }, env, make, deleted: "absent" });
+  return new Watched({ kind: "tokens", paths: { tokenFile }, env, make, deleted: "absent" });
 }
 
 /**

@@ -14,7 +14,10 @@ import { isError } from "../kinds.js";
 
 const LOOK_MS = 10_000;
 
-export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs">;
+const METRIC = "drumline_access_files_refused";
+const HELP = "1 while changed certificate or token files cannot be used, so that their previous contents hold";
+
+export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
 
 /** File paths by the name of their option; undefined if an option is not given. */
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
@@ -27,6 +30,8 @@ export interface FileState {
 }
 
 export interface WatchOptions<Name extends string, T> {
+  /** What the files hold, for messages and as the label of the metric. */
+  readonly kind: "certificates" | "tokens";
   readonly paths: Paths<Name>;
   readonly env: WatchEnv;
   /** Creates the value. Throws DL_ERR_INVALID_CONFIG for invalid contents. */
@@ -48,6 +53,7 @@ export class Watched<Name extends string, T> {
   /** The contents from which the current value was created. */
   #contents: Contents<Name>;
   #current: T;
+  #refusal: string | undefined;
   #timer: TimerHandle | undefined;
 
   /** Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. */
@@ -58,6 +64,12 @@ export class Watched<Name extends string, T> {
     const entries = this.#names.map((name) => [name, readNow(name, options.paths[name])]);
     this.#contents = Object.fromEntries(entries) as Contents<Name>;
     this.#current = options.make(this.#contents);
+    this.#setRefusal(undefined);
+  }
+
+  /** Says for people why the present files are not in use. Undefined if they are. */
+  get refusal(): string | undefined {
+    return this.#refusal;
   }
 
   get current(): T {
@@ -87,11 +99,14 @@ export class Watched<Name extends string, T> {
     try {
       const again = async (name: Name) => [name, await readAgain(paths[name], deleted)] as const;
       const contents = Object.fromEntries(await Promise.all(this.#names.map(again))) as Contents<Name>;
-      if (this.#names.every((name) => isSame(contents[name], this.#contents[name]))) return;
-      this.#current = make(contents);
+      const isUnchanged = this.#names.every((name) => isSame(contents[name], this.#contents[name]));
+      if (!isUnchanged) this.#current = make(contents);
       this.#contents = contents;
+      this.#setRefusal(undefined);
+      if (isUnchanged) return;
     } catch (error) {
       const text = errorText(error);
+      this.#setRefusal(text);
       if (this.#refusals.due(text)) {
         env.logger.warn({ files, error: text }, "files changed and cannot be used; keeping their previous contents");
       }
@@ -99,6 +114,12 @@ export class Watched<Name extends string, T> {
     }
     env.logger.info({ files }, "files changed and are in use");
     for (const follower of this.#followers) follower(this.#current);
+  }
+
+  #setRefusal(why: string | undefined): void {
+    const { kind, env } = this.#options;
+    this.#refusal = why && `the previous ${kind} stay in force, because their change was refused: ${why}`;
+    env.metrics?.gauge(METRIC, HELP, { files: kind }).set(why === undefined ? 0 : 1);
   }
 }
 

@@ -148,9 +148,15 @@ export async function maintainHosts(call: Call, words: readonly string[], flags:
   );
 }
 
+const CERTIFICATE_STAYS =
+  "the certificate of a removed host keeps the role admin until it expires: destroy its key, or change the CA";
+
 export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
   const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
   await order(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
+  // The removal is done, so a failure of this question must not fail the command.
+  const status = await call.admin.detailed.status().catch(() => undefined);
+  if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
   return confirmedCode(call.output, flags);
 }
 

@@ -6,6 +6,8 @@ import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import type { Call } from "../common/call.js";
 import { Output } from "../common/output.js";
+import { showProtection } from "../common/protection.js";
+import { removeHosts } from "./orders.js";
 import { listShards, showShard } from "./shard.js";
 import { type HostListFlags, showHosts, showStatus, signaturesText } from "./show.js";
 
@@ -148,5 +150,23 @@ test("status says once that the scheduler is paused, and keeps the operator's re
     const masters = fakeMasters(t, () => responseDeserialize(responseSerialize({ mode, reason })));
     await showStatus(output, masters);
     assert.equal(output.lines[1], `masters    no leader known; ${shown}`);
+  }
+});
+
+test("status has a line for each warning about access", async () => {
+  const output = new Printed();
+  await showProtection(output, { accessNotes: ["master 1: tokens\n"] });
+  assert.deepEqual(output.lines, ["access     master 1: tokens\\n"]);
+});
+
+test("host remove says that the certificate stays valid, if there are certificates", async (t) => {
+  for (const certificates of [undefined, { text: "" }]) {
+    const notes: string[] = [];
+    const output = Object.assign(new Printed(), { note: (text: string) => notes.push(text) });
+    const call = callWith(t, output, [HOST]);
+    t.mock.method(call.admin, "removeHosts", async () => []);
+    t.mock.method(call.admin.detailed, "status", async () => ({ certificates }));
+    await removeHosts(call, [HOST.hostId], { yes: true });
+    assert.equal(/keeps the role admin/.test(notes.join()), certificates !== undefined);
   }
 });

@@ -23,7 +23,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
     const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown");
-    const notes = { shardNotes, heapNotes, diskNotes, networkNotes };
+    const notes = { shardNotes, heapNotes, diskNotes, networkNotes, accessNotes: status.accessNotes ?? [] };
     output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, masters });
     return;
   }

@@ -40,7 +40,8 @@ export async function showCluster(output: Output, { admin, listed, wait }: Statu
 
 async function show(output: Output, progress: Progress, status: DetailedStatus, isLast: boolean): Promise<void> {
   if (output.json) {
-    output.object({ ...progress, backup: status.backup, certificates: status.certificates });
+    const { backup, certificates, accessNotes } = status;
+    output.object({ ...progress, backup, certificates, accessNotes });
     return;
   }
   await output.learnNames(progress.waiting);

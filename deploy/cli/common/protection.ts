@@ -1,11 +1,11 @@
-/** The lines about backups and certificates in `status` and `cluster status`. */
+/** The lines about backups, certificates and access in `status` and `cluster status`. */
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { escaped } from "./escape.js";
 import type { Output } from "./output.js";
 
 export async function showProtection(
   output: Output,
-  { backup, certificates }: Pick<DetailedStatus, "backup" | "certificates">,
+  { backup, certificates, accessNotes = [] }: Pick<DetailedStatus, "backup" | "certificates" | "accessNotes">,
 ): Promise<void> {
   for (const [label, summary] of Object.entries({ backups: backup, certificates })) {
     if (summary === undefined) continue;
@@ -13,4 +13,6 @@ export async function showProtection(
     const text = escaped(output.named(summary.text));
     output.line(`${label.padEnd(10)} ${summary.needsAttention ? output.paint("red", text) : text}`);
   }
+  await output.learnNames(accessNotes);
+  for (const note of accessNotes) output.line(`access     ${output.paint("red", escaped(output.named(note)))}`);
 }

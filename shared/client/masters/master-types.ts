@@ -285,6 +285,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly replacement: string;
   /** Absent before version 0.4. */
   readonly backup?: BackupStatus | undefined;
+  /** Changes of certificate or token files that were refused, and ports that are open without certificates. */
+  readonly accessNotes?: readonly string[];
   /** Absent without certificates, and before version 0.4. */
   readonly certificates?: CertificateStatus | undefined;
   /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */

@@ -1,0 +1,12 @@
+/** What `status` says about a gRPC port that lets in more callers than its operator may think. */
+import { isLoopback, isSocketAddress, parseHostPort } from "../codec/host-port.js";
+import type { Guard } from "./server.js";
+
+/** Has no address, so that `status` can show it once for all processes. */
+const OPEN = "whoever reaches the API from another machine may do everything: there are no certificates (tlsDir)";
+
+/** `address` is the bound one. Undefined if all is well. */
+export function portWarning(address: string, guard: Guard | undefined): string | undefined {
+  if (guard !== undefined) return guard.tokenRefusal;
+  return isSocketAddress(address) || isLoopback(parseHostPort(address)?.host ?? address) ? undefined : OPEN;
+}
