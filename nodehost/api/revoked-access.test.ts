@@ -5,7 +5,7 @@ import { connect, type Http2Server, type Http2Session } from "node:http2";
 import { Agent, get } from "node:https";
 import { after, type TestContext, test } from "node:test";
 import type { TLSSocket } from "node:tls";
-import { Server } from "@grpc/grpc-js";
+import { Metadata, Server, type ServerInterceptingCallInterface } from "@grpc/grpc-js";
 import { Access, CallLimits, Guard, listen } from "../../shared/access/index.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { type Env, silentLogger } from "../../shared/env/env.js";
@@ -285,4 +285,31 @@ test("over HTTP, a removed CA ends only its own requests, even among resumed ses
     sockets.map(({ destroyed }) => destroyed),
     [false, false, true, true],
   );
+});
+
+test("a stream that has lost its right delivers no more messages, even while its status cannot be sent", async (t) => {
+  const tokenFile = ca.path("stream-tokens");
+  const token = "s".repeat(32);
+  writeFileSync(tokenFile, `read ann ${token}\n`, { mode: 0o600 });
+  const { guard, lines, tick } = await start(t, { tokenFile });
+  const [intercept] = guard.serverOptions(service, { ping: "read", watchRegistry: "read" }).interceptors ?? [];
+  type Listener = Parameters<ServerInterceptingCallInterface["start"]>[0];
+  const listeners: Listener[] = [];
+  const stuck = { stream: {}, getPeer: () => "peer", sendStatus() {}, start: (one: Listener) => listeners.push(one) };
+  const received: unknown[] = [];
+  intercept?.(watchRegistry as never, stuck as unknown as ServerInterceptingCallInterface).start({
+    onReceiveMetadata() {},
+    onReceiveMessage: (message) => void received.push(message),
+    onReceiveHalfClose() {},
+    onCancel() {},
+  });
+  const metadata = new Metadata();
+  metadata.set("authorization", `Bearer ${token}`);
+  listeners[0]?.onReceiveMetadata(metadata);
+  listeners[0]?.onReceiveMessage("before");
+  writeFileSync(tokenFile, "");
+  tick();
+  await eventually("the stream is refused", () => lines.includes("a call was refused"));
+  listeners[0]?.onReceiveMessage("after");
+  assert.deepEqual(received, ["before"]);
 });

@@ -150,7 +150,7 @@ export class Guard {
   }
 
   /** Must be called when the server is bound. The parameters are part of the public type, and stay as they are. */
-  serves(server: Pick<Server, "drain">, _address?: string): void {
+  serves(server: Pick<Server, "drain">, _address: string): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {
       http2Server.on("session", (session) => this.#sessions.add(session, session.socket as TLSSocket));
