@@ -64,6 +64,7 @@ export class DetailedMasterCalls {
       shardsUnknown: s.shardsUnknown || s.mode === "following",
       networkNotes: s.networkNotes,
       hostNotes: s.hostNotes,
+      accessNotes: s.accessNotes,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
       spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),
       masters: s.masters.map((m) => ({
