@@ -269,8 +269,20 @@ test("a voter that stays behind is replaced, but not one that follows heavy writ
       for (const host of world.hosts.values())
         for (const replica of world.replicasOn(host)) replica.match = shard.commit;
       lagging.match = isStuck ? 1 : shard.commit - 2 * CONFIG.catchUpEntries;
+      if (isStuck) lagging.behindMs = (lagging.behindMs ?? 0) + STEP_MS;
     };
     runWith(world, [write], 4 * D);
     assert.equal(holds(world, numberOf(hostId)), !isStuck);
   }
+});
+
+test("a new replica that lacks a few large entries for long is not promoted, and moves to a free host", () => {
+  const world = ready(5, 1);
+  const shard = world.shards.get(1) ?? assert.fail();
+  world.kill(votersOf(world)[0] ?? 0);
+  const target = firstTarget(world, (replica) => {
+    Object.assign(replica, { copiedBytes: 0, match: shard.commit - 1, behindMs: (replica.behindMs ?? 0) + STEP_MS });
+  });
+  assert.ok(runWith(world, [target.fault], 6 * D, () => world.whole) <= 6 * D);
+  assert.equal(holds(world, target.host()), false);
 });

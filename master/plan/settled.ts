@@ -51,7 +51,9 @@ function keepsUp(ctx: PlanContext, info: ClusterInfo, replicaId: ReplicaId): boo
   const { memberSilentMs, catchUpEntries } = ctx.view.config;
   for (const p of info.progress) {
     if (p.replicaId !== replicaId) continue;
-    return p.match > 0 && p.silentMs <= memberSilentMs && p.match + catchUpEntries >= info.commit;
+    return (
+      p.match > 0 && p.behindMs === undefined && p.silentMs <= memberSilentMs && p.match + catchUpEntries >= info.commit
+    );
   }
   return false;
 }

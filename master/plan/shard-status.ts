@@ -141,7 +141,11 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const progress = leader?.info.progress.find((p) => p.replicaId === replicaId);
   const leads = leader !== undefined && leader.hostId === hostId && leader.info.replicaId === replicaId;
   const condition = conditionOf(around, member, leads, progress);
-  const caughtUp = leads || (progress !== undefined && leader !== undefined && isCaughtUp(ctx, leader, progress));
+  const operation = ctx.view.db.operations.get(shard.operationId);
+  const isNew = operation !== undefined && targetOf(operation, "join")?.replicaId === replicaId;
+  // A few entries may be a long way, if they are large and the line is thin.
+  const isClose = progress !== undefined && leader !== undefined && isCaughtUp(ctx, leader, progress);
+  const caughtUp = leads || (isClose && !(isNew && member.role === "nonVoting" && progress.behindMs !== undefined));
   const record = ctx.view.db.hosts.get(hostId);
   const info = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
   // A new member acknowledges its snapshot before it has restored it. Until then it can neither serve nor lead. Only
@@ -154,7 +158,7 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   // A voter that stands still goes on acknowledging entries. A non-voting member must not be promoted in that state.
   const isUnfit = restoring || (member.role === "nonVoting" && standsStill({ trouble }));
   const live = condition === "running" && caughtUp && !isUnfit;
-  const isLagging = runs && !live && trouble === undefined;
+  const isLagging = runs && !isNew && trouble === undefined && (!live || progress?.behindMs !== undefined);
   const unsound = ctx.host(hostId)?.fails ? "failing" : isBehind(around, member, isLagging) ? "behind" : undefined;
   return {
     replicaId,
@@ -183,15 +187,11 @@ function isBehind({ ctx, shard, leader }: Around, { replicaId, hostId }: Member,
   if (!isLagging && shard.operationId === 0) return false;
   const key = `behind.${shard.shardId}.${replicaId}`;
   if (!ctx.remembers(key)) {
-    const operation = ctx.view.db.operations.get(shard.operationId);
-    const isNew = operation !== undefined && targetOf(operation, "join")?.replicaId === replicaId;
     const progress = leader?.info.progress.find((p) => p.replicaId === replicaId);
-    if (!isLagging || isNew || leader === undefined || progress === undefined || ctx.view.detector.failingAlike)
-      return false;
+    if (!isLagging || leader === undefined || progress === undefined || ctx.view.detector.failingAlike) return false;
     // Under heavy writes a sound member is always many entries behind, but never for long.
     const isHeard = progress.silentMs <= ctx.view.config.memberSilentMs;
-    if (isHeard && progress.match >= (ctx.view.memory.get(`${key}.mark`) ?? leader.info.commit)) return false;
-    ctx.lowest(`${key}.mark`, leader.info.commit);
+    if (isHeard && progress.behindMs === undefined) return false;
     const isLoading = !isHeard || ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.pending === true;
     if (setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step: 0, key }) === undefined) return false;
   }

@@ -19,6 +19,7 @@ import { FullestDisk } from "../agent/fullest-disk.js";
 import { LoadMeter } from "../agent/load-meter.js";
 import { MachineSizes } from "../agent/machine-sizes.js";
 import { connectMasters } from "../agent/master-bus.js";
+import { MemberLags } from "../agent/member-lags.js";
 import { hostReport } from "../agent/report.js";
 import { ReportPace } from "../agent/report-pace.js";
 import { RequestExecutor } from "../agent/request-executor.js";
@@ -258,6 +259,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   await executor.open();
   const { mutualTls } = host.options;
   const pace = new ReportPace(link);
+  const lags = new MemberLags();
   const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
   const clientHost: MasterClientHost = {
     hostId: host.hostId,
@@ -306,6 +308,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       const certificate = rest.expiry && { certificate: rest.expiry.current };
       return {
         ...report,
+        clusterInfo: lags.measure(report.clusterInfo, env.now(), 2 * pace.reportIntervalMs),
         ...clock,
         ...certificate,
         contacts: contacts.look(),

@@ -146,6 +146,8 @@ export interface MemberProgress {
   readonly silentMs: number;
   /** Set while the leader sends this member a snapshot. */
   readonly copy?: CopyProgress;
+  /** Set in reports to masters if it has lacked committed entries for unusually long. Hosts before 0.7 do not report it. */
+  readonly behindMs?: number;
 }
 
 /** Progress of a snapshot that a leader sends to a member. */

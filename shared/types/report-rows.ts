@@ -73,6 +73,6 @@ function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): bo
   return followsClosely(row, member) && member.silentMs <= heardMs;
 }
 
-export function followsClosely({ commit }: ClusterInfo, { match }: MemberProgress): boolean {
-  return match > 0 && match + CLOSE_ENTRIES >= commit;
+export function followsClosely({ commit }: ClusterInfo, { match, behindMs }: MemberProgress): boolean {
+  return match > 0 && match + CLOSE_ENTRIES >= commit && behindMs === undefined;
 }

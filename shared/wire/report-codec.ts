@@ -356,6 +356,7 @@ function progressFromWire(m: drumline.v1.MemberProgress.$Properties): MemberProg
     match: uint(m.match, "match"),
     silentMs: uint(m.silentMs, "silentMs"),
     ...(m.copy ? { copy: copyFromWire(m.copy) } : {}),
+    ...(m.behindMs ? { behindMs: uint(m.behindMs, "behindMs") } : {}),
   };
 }
 

@@ -44,6 +44,8 @@ export class WorldReplica {
   copiedBytes?: number;
   /** The speed that the leader reports for that snapshot. */
   bytesPerSecond?: number;
+  /** The lag that the leader reports. */
+  behindMs?: number;
   /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
   restoring?: boolean;
 }
@@ -433,7 +435,13 @@ export class WorldModel {
           sentBytes === undefined
             ? {}
             : { copy: { sentBytes, totalBytes: 9e9, bytesPerSecond: member?.bytesPerSecond ?? 1e6 } };
-        progress.push({ replicaId: id, match: member?.match ?? 0, silentMs, ...copy });
+        progress.push({
+          replicaId: id,
+          match: member?.match ?? 0,
+          silentMs,
+          ...copy,
+          ...(member?.behindMs && { behindMs: member.behindMs }),
+        });
         if (silentMs > 1_000) silent.set(hostId, silentMs);
       }
     }

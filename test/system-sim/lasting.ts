@@ -69,6 +69,7 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
   const isSound = (hostId: HostId): boolean => !faults.has(system.numberOf(hostId));
   const usable = [...db.hosts.values()].filter(({ hostId, draining }) => isSound(hostId) && !draining);
   if (usable.length < shard.spec.voters + shard.spec.nonVotings) return false;
+  if (seemsToCrashHosts(sight, faults, shardId)) return false;
   const m = ledger.newest(shardId);
   if (m === undefined) {
     const able = shard.bootstrap.filter((p) => isSound(p.hostId) && db.hosts.get(p.hostId)?.dataSetId === p.dataSetId);
@@ -77,6 +78,14 @@ export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: 
   const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
     isSound(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
   return [...m.voters].filter(hasData).length >= quorumSize(m);
+}
+
+/** The masters cannot tell a shard that crashes its hosts from one whose hosts have really failed one after the other. */
+function seemsToCrashHosts({ system }: CalmSight, faults: LastingByMachine, shardId: ShardId): boolean {
+  const status = system.leader()?.master.loop.lastPlan?.shards.find((one) => one.shardId === shardId);
+  const blamed = status?.waits.flatMap((wait) => (wait.kind === "crashesFollow" ? wait.hostIds : [])) ?? [];
+  const kinds = blamed.map((hostId) => faults.get(system.numberOf(hostId))?.kind);
+  return kinds.filter((kind) => kind === "crashLoop" || kind === "crashesInCopies" || kind === "dead").length > 1;
 }
 
 /** Why a promised shard is not at strength; "" if all are. */

@@ -331,6 +331,8 @@ export class SystemRun {
     const took = (world.nowMs - startMs) / timing.downMs;
     this.#lasting = { faults, promised: promised.length, shards: this.#living().length, took };
     clients.stop();
+    // A leader behind a thin line may keep its shard, and would not answer in time.
+    for (const { address } of system.hostMachines) system.cluster.network.throttle(address, Number.POSITIVE_INFINITY);
     for (const shardId of promised) {
       const [problem] = await clients.problemsOf(shardId, faults);
       if (problem !== undefined) this.fail(`V6: ${problem}`);

@@ -98,12 +98,13 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
-  if (isShunned(ctx, request, busy) || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
+  if (aversionTo(ctx, request, busy) > 0 || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
   return request.isPatient === true || !ctx.finishesNoCopies(busy.hostId);
 }
 
-function isShunned(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): boolean {
-  return hostId === avoid || ctx.isAvoided(hostId);
+/** 0 for a host that is not avoided. The worst is the one that has just failed as the target of this shard. */
+function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): number {
+  return hostId === avoid ? 3 : ctx.copies.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
 }
 
 /**
@@ -247,7 +248,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   for (const host of candidates) {
     const rank = [
       Number(!ctx.current.has(host.hostId)),
-      Number(isShunned(ctx, request, host)),
+      aversionTo(ctx, request, host),
       matesOf(ctx, host, request.staying),
       ...spreadCost(ctx, request, host.hostId),
       // Avoids a host that has just joined, until it is known that its peers reach it.

@@ -30,13 +30,13 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   if (live || operation.kind === "move" || ctx.view.detector.failingAlike !== undefined) return undefined;
   const { operationId, step } = operation;
   const setback = setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step, key: `${operationId}` });
-  if (setback === undefined || !hasOtherHost(ctx, facts, operation, true)) return undefined;
+  if (setback === undefined || !hasOtherHost(ctx, facts, operation, setback.kind === "slow")) return undefined;
   if (setback.kind === "stands") return `the new replica has got no further for ${spanText(setback.forMs)}`;
   const speeds = [setback.bytesPerSecond, setback.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }
 
-/** `isChoosy`: a host that has lately failed does not count. */
+/** `isChoosy`: the copy would end some time, so a host to which one has lately failed is no alternative. */
 function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation, isChoosy: boolean): boolean {
   const { shardId, spec } = facts.shard;
   const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
@@ -54,7 +54,7 @@ function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation,
     limited: false,
     isUrgent: true,
   });
-  return "place" in placement && !(isChoosy && ctx.isAvoided(placement.place.hostId));
+  return "place" in placement && !(isChoosy && ctx.copies.badTargets.has(placement.place.hostId));
 }
 
 /** The slot that the new non-voting member would leave empty. */

@@ -7,6 +7,7 @@
  * target.
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
+import { followsClosely } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
@@ -39,7 +40,11 @@ export type Setback =
 export function setbackOf(ctx: PlanContext, follower: Follower): Setback | undefined {
   const { shard, leader, replicaId, hostId, isLoading, step } = follower;
   const { commit, term, load, progress } = leader.info;
-  const { match = 0, copy } = progress.find((member) => member.replicaId === replicaId) ?? {};
+  const member = progress.find((one) => one.replicaId === replicaId);
+  // The position of such a member is reported only now and then.
+  const isClose = member !== undefined && followsClosely(leader.info, member);
+  if (isClose && member.silentMs <= ctx.view.config.memberSilentMs && !isLoading) return undefined;
+  const { match = 0, copy } = member ?? {};
   const key = `${follower.key}.${term}`;
   const sentBytes = -ctx.lowest(`sent.${key}`, -(copy?.sentBytes ?? 0));
   const gap = ctx.lowest(`gap.${key}`, match === 0 ? Number.MAX_SAFE_INTEGER : commit - match);

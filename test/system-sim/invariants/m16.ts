@@ -3,6 +3,7 @@
  * repair may take another one when the copies to the busy host have stood still for `downAfter`, or for a minute if that
  * is longer.
  */
+import { targetOf } from "../../../master/db/index.js";
 import type { Leading } from "../../../master/views/leading.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
@@ -31,7 +32,10 @@ export function m16({ system, fail }: Sight): Invariant {
     } = view.image.report(hostId)?.load ?? {};
     const hasRoom = diskFreeBytes > AMPLE_SHARE * diskSizeBytes && heapLiveBytes < AMPLE_SHARE * heapLimitBytes;
     const isUp = view.detector.hosts.get(hostId)?.state === "Up" && view.db.hosts.get(hostId)?.draining === false;
-    const hasFailed = view.db.shards.get(shardId)?.failure?.hostId === hostId;
+    const hasFailed =
+      view.db.shards.get(shardId)?.failure?.hostId === hostId ||
+      view.detector.hosts.get(hostId)?.isUnsteady === true ||
+      view.db.history.some((past) => past.state === "failed" && targetOf(past, "join")?.hostId === hostId);
     const isSick = [...view.memory.keys()].some((key) => key.startsWith(`sick.${hostId}`));
     return hasRoom && isUp && !hasFailed && !isSick && !view.image.replicasOf(shardId).some((r) => r.hostId === hostId);
   };

@@ -1,0 +1,39 @@
+/**
+ * Measures for how long the members of the shards led here have been behind. A number of entries does not tell: under
+ * heavy writes a thousand are a moment, and behind a thin line ten large ones are an hour.
+ */
+import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
+import type { Index, TimeMs } from "../../shared/types/ids.js";
+
+/** What the leader had committed at a report, and the member did not have. */
+interface Mark {
+  readonly index: Index;
+  readonly atMs: TimeMs;
+  /** The member had no entry at all. */
+  readonly isFirst: boolean;
+}
+
+export class MemberLags {
+  /** Only of members that were behind at the last report. */
+  #marks = new Map<string, Mark>();
+
+  /** Sets `behindMs` in the rows of one report. A lag below `usualMs` is left out, unless the member is new. */
+  measure(rows: readonly ClusterInfo[], nowMs: TimeMs, usualMs: number): readonly ClusterInfo[] {
+    const before = this.#marks;
+    this.#marks = new Map();
+    const withLag = ({ shardId, term, commit }: ClusterInfo, member: MemberProgress): MemberProgress => {
+      if (member.match >= commit) return member;
+      const key = `${shardId}.${term}.${member.replicaId}`;
+      const last = before.get(key);
+      const isReached = last === undefined || member.match >= last.index;
+      const mark = isReached ? { index: commit, atMs: nowMs, isFirst: member.match === 0 } : last;
+      this.#marks.set(key, mark);
+      const behindMs = Math.round(nowMs - mark.atMs);
+      return behindMs > (mark.isFirst ? 0 : usualMs) ? { behindMs, ...member } : member;
+    };
+    return rows.map((row) => {
+      if (row.progress.every(({ match }) => match >= row.commit)) return row;
+      return { ...row, progress: row.progress.map((member) => withLag(row, member)) };
+    });
+  }
+}
