@@ -21,6 +21,7 @@ import {
 } from "../../../master/loop/index.js";
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
+import type { BusStatus } from "../../../shared/bus/port.js";
 import { portAbove, withPortOf } from "../../../shared/codec/host-port.js";
 import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
@@ -123,11 +124,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const http: string = await startHttp(life, {
     address: listen.httpAddress,
     registry,
-    notReady: () => {
-      const { connected, lostSubscription } = bus.status();
-      if (lostSubscription !== undefined) return `cannot hear: NATS refuses the subscription to ${lostSubscription}`;
-      return connected ? "" : "not connected to NATS";
-    },
+    notReady: () => whyDeaf(bus.status()),
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
@@ -185,6 +182,12 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
   tellReady(output, master, { raftAddress, apiAddress, httpAddress });
   return master;
+}
+
+/** Empty if the master can hear. */
+function whyDeaf({ connected, lostSubscription }: BusStatus): string {
+  if (lostSubscription !== undefined) return `cannot hear: NATS refuses the subscription to ${lostSubscription}`;
+  return connected ? "" : "not connected to NATS";
 }
 
 function tellReady(output: Output, master: Master, bound: Record<`${"raft" | "api" | "http"}Address`, string>): void {
