@@ -112,6 +112,12 @@ export const LIMITS = {
    * Larger environments are checked in place instead of in a copy, and their checksums are skipped after a clean close.
    */
   lmdbCopyBytesMax: 256 * 1024 * 1024,
+  /** Default time between two checks of all data of a host. */
+  dataCheckIntervalMs: 7 * 24 * 3_600_000,
+  /** Shortest such time. */
+  dataCheckIntervalMsMin: 1_000,
+  /** Rate at which a check reads. */
+  dataCheckBytesPerSecond: 100_000_000,
   /** Size of the state of one replicated object, and of the arguments of a message or the answer of a command. */
   objectStateBytesMax: 1024 * 1024,
   objectCallBytesMax: 64 * 1024,

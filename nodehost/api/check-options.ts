@@ -38,6 +38,7 @@ const OPTIONS: Names<NodeHostOptions> = {
   limits: true,
   notifyCommit: true,
   sessionTimeoutMs: true,
+  dataCheckIntervalMs: true,
   metrics: true,
   shardMetrics: true,
   listeners: true,
@@ -85,6 +86,7 @@ export function checkOptions(options: NodeHostOptions): void {
   checkTls(options);
   checkNumbers(options);
   checkSessionTimeout(options);
+  checkDataCheckInterval(options);
   for (const name of ["notifyCommit", "shardMetrics"] as const) {
     const value: unknown = options[name];
     if (value !== undefined && typeof value !== "boolean") bad(name, value, "true or false");
@@ -127,6 +129,11 @@ function checkSessionTimeout({ sessionTimeoutMs: ms = 0 }: NodeHostOptions): voi
   const { sessionTimeoutMsMin: min, sessionTimeoutMsMax: max } = LIMITS;
   if (ms === 0 || (Number.isFinite(ms) && ms >= min && ms <= max)) return;
   bad("sessionTimeoutMs", ms, `0 (off), or ${min} to ${max} milliseconds`);
+}
+
+function checkDataCheckInterval({ dataCheckIntervalMs: ms = 0 }: NodeHostOptions): void {
+  if (ms === 0 || (Number.isFinite(ms) && ms >= LIMITS.dataCheckIntervalMsMin)) return;
+  bad("dataCheckIntervalMs", ms, `0 (off), or at least ${LIMITS.dataCheckIntervalMsMin} milliseconds`);
 }
 
 function checkNumbers({ deploymentId, rttMs, limits }: NodeHostOptions): void {

@@ -74,6 +74,11 @@ export interface NodeHostOptions {
    * same value on all hosts. Default 0: sessions do not expire.
    */
   readonly sessionTimeoutMs?: number;
+  /**
+   * Time between two background checks of the newest snapshots, and of the records of objects on disk and of `kv-disk`,
+   * against their checksums. At least 1,000 milliseconds, or 0 for no check. Default: 7 days, and 0 with `files`.
+   */
+  readonly dataCheckIntervalMs?: number;
   /** Receives all counters, gauges and histograms, in addition to `writeHealthMetrics`. Default: none. */
   readonly metrics?: Metrics;
   /** Adds metrics of every replica to `writeHealthMetrics`. Default false. */

@@ -8,6 +8,7 @@ import type { LogDb } from "../logdb/port.js";
 import type { HostLevel } from "../peers/host-level.js";
 import type { PeerContacts } from "../peers/peer-contacts.js";
 import type { AddressBook, Transport } from "../transport/index.js";
+import type { DataReader } from "./data-reader.js";
 import type { EventHub } from "./event-hub.js";
 import type { HostClock } from "./host-clock.js";
 import type { LeaderHub } from "./leader-hub.js";
@@ -23,6 +24,7 @@ export interface Parts {
   readonly transport: Transport;
   readonly addressBook: AddressBook;
   readonly engine: Engine;
+  readonly reader: DataReader;
   readonly leaders: LeaderHub;
   readonly events: EventHub;
   readonly contacts: PeerContacts;

@@ -14,6 +14,8 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { findDeployment } from "../agent/find-deployment.js";
+import { DataCheck } from "../api/data-check.js";
+import { DataReader } from "../api/data-reader.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
 import { LeaderHub } from "../api/leader-hub.js";
@@ -106,6 +108,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     engine.start();
     const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
     cleanup.add("expiry of sessions", async () => expiry.stop());
+    const reader = checkData(options, { env, files, snapshots, engine }, cleanup);
     // Only a real directory can be removed or filled by someone else.
     if (options.files === undefined) await watchDirectory(options, { env, files, identity, fatal }, engine, cleanup);
     const close = async (timeoutMs: number): Promise<void> => {
@@ -114,12 +117,24 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
     const network = { raftAddress, transport, addressBook, contacts, level, clock, takeDeployment };
-    return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
+    return { ...network, env, metrics, files, identity, logDb, engine, reader, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
     await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});
     throw await withOwner(error);
   }
+}
+
+function checkData(
+  { dataDir, dataCheckIntervalMs, files: simulated }: NodeHostOptions,
+  { env, files, snapshots, engine }: Pick<Parts, "env" | "files" | "engine"> & { readonly snapshots: SnapshotStore },
+  cleanup: CleanupStack,
+): DataReader {
+  const intervalMs = dataCheckIntervalMs ?? (simulated === undefined ? LIMITS.dataCheckIntervalMs : 0);
+  const reader = new DataReader(env, snapshots, engine.background);
+  const check = new DataCheck({ env, files, dataDir, engine, reader, intervalMs });
+  cleanup.add("check of the data", async () => void (await Promise.all([check.close(), reader.close()])));
+  return reader;
 }
 
 async function watchDirectory(

@@ -1,5 +1,6 @@
 /** Opening, verifying and committing to LMDB environments, also on a full disk. */
 export { commitLmdb, LmdbWriter } from "./commit.js";
+export { checkAsChild, type RecordChecker } from "./live-reader.js";
 export { isSystemFailure, openLmdb, POOLED_VALUES } from "./open.js";
 export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";

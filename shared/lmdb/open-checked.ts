@@ -8,6 +8,7 @@ import { existsSync } from "node:fs";
 import { open as openFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
+import { checkLiveLmdb } from "./live-check.js";
 import { type Coding, openLmdb } from "./open.js";
 import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { walkLmdb } from "./walk.js";
@@ -23,6 +24,9 @@ export interface CheckedLmdb {
   readonly bytes: number;
   /** The last process did not close it, so the caller should compare the content with its stored sums. */
   readonly isUnclean: boolean;
+  /** Reads all records while it stays in use; see live-check.ts. Absent on a simulated disk. */
+  check?(program: URL, signal: AbortSignal): Promise<void>;
+  /** Ends a check first. */
   close(): Promise<void>;
 }
 
@@ -55,7 +59,9 @@ export async function openCheckedLmdb<T>(
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();
+  const checks = new Checks(db, directory);
   const close = async (): Promise<void> => {
+    await checks.close();
     await db.close();
     await rm(mark, { force: true });
   };
@@ -67,6 +73,7 @@ export async function openCheckedLmdb<T>(
       file,
       bytes,
       isUnclean,
+      check: (program, signal) => checks.run(program, signal),
       close,
     });
     if (bytes === 0) await markInUse(directory, mark);
@@ -74,6 +81,40 @@ export async function openCheckedLmdb<T>(
   } catch (error) {
     await db.close();
     throw error;
+  }
+}
+
+/** The checks in progress. The file may be removed or replaced after `close`, so no child may outlive it. */
+class Checks {
+  readonly #db: RootDatabase<Buffer, Buffer>;
+  readonly #directory: string;
+  readonly #running = new Map<AbortController, Promise<void>>();
+  #isClosed = false;
+
+  constructor(db: RootDatabase<Buffer, Buffer>, directory: string) {
+    this.#db = db;
+    this.#directory = directory;
+  }
+
+  async run(program: URL, signal: AbortSignal): Promise<void> {
+    const cancel = new AbortController();
+    const abort = (): void => cancel.abort();
+    if (this.#isClosed || signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    const running = checkLiveLmdb({ db: this.#db, directory: this.#directory, program, signal: cancel.signal });
+    this.#running.set(cancel, running);
+    try {
+      await running;
+    } finally {
+      this.#running.delete(cancel);
+      signal.removeEventListener("abort", abort);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const cancel of this.#running.keys()) cancel.abort();
+    await Promise.allSettled(this.#running.values());
   }
 }
 

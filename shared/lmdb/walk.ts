@@ -7,7 +7,7 @@
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could not
  * run has found nothing.
  */
-import { type ExecFileException, execFile } from "node:child_process";
+import { execFile } from "node:child_process";
 import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ const LEFT_BYTES = 16 * 1024 * 1024;
 /** Signals with which a process ends itself. All others come from outside, as from an operator or the OOM killer. */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
-interface Walked {
+export interface Walked {
   /** `notBegun`: the child has not reached the environment. `unfinished`: something else than its pages stopped it. */
   readonly verdict: "sound" | "damaged" | "notBegun" | "unfinished";
   /** How the child ended. */
@@ -59,10 +59,14 @@ export async function walkLmdb(directory: string): Promise<void> {
  * The preloads in NODE_OPTIONS are meant for the application, and may fail in a second process, as one that listens on a
  * port does. The child gets them only if it cannot begin without, because they may also be what finds its packages.
  */
-async function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
+export async function withoutPreloads(runChild: (env: NodeJS.ProcessEnv) => Promise<Walked>): Promise<Walked> {
   const { NODE_OPTIONS, ...env } = process.env;
-  const walked = await run(args, env, timeoutMs);
-  return walked.verdict === "notBegun" && NODE_OPTIONS ? await run(args, process.env, timeoutMs) : walked;
+  const walked = await runChild(env);
+  return walked.verdict === "notBegun" && NODE_OPTIONS ? await runChild(process.env) : walked;
+}
+
+function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
+  return withoutPreloads((env) => run(args, env, timeoutMs));
 }
 
 /** Undefined if there is no space for a copy. Then the original is only read. */
@@ -100,7 +104,13 @@ function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): 
   }).catch((error: unknown) => ({ verdict: "notBegun", ended: errorText(error) }));
 }
 
-function verdictOf(stdout: string, error: ExecFileException | null): Walked["verdict"] {
+/** How a child process has ended. */
+interface Ending {
+  readonly signal?: string | null | undefined;
+  readonly code?: unknown;
+}
+
+export function verdictOf(stdout: string, error: Ending | null): Walked["verdict"] {
   if (stdout.includes(WalkStep.Sound)) return "sound";
   if (stdout.includes(WalkStep.Damaged)) return "damaged";
   if (!stdout.includes(WalkStep.Begun)) return "notBegun";
@@ -110,7 +120,7 @@ function verdictOf(stdout: string, error: ExecFileException | null): Walked["ver
   return hasCrashed && !stdout.includes(WalkStep.Hindered) ? "damaged" : "unfinished";
 }
 
-function firstError(text: string): string {
+export function firstError(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "nothing said";
 }

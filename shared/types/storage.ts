@@ -22,6 +22,9 @@ export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
  */
 export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 
+/** The method of an on-disk machine of Drumline that reads all its records against their checksums. */
+export const CHECK_DATA = Symbol.for("drumline.checkData");
+
 export interface SizedMachine {
   [ESTIMATE_BYTES]?(): number;
   [REPLAY_BYTES]?(): number;

@@ -130,6 +130,8 @@ const REAL_TIME = new Map([
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
+  ["shared/lmdb/live-check.ts", "waits for a real child process"],
+  ["shared/lmdb/live-reader.ts", "is a child process that reads a real disk"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/client/shards/attempts.ts", "runs in applications, over real connections"],
@@ -167,9 +169,9 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   const places = product.filter((path) => asks.test(codeOnly(read(path))));
   assert.ok(places.length > 0);
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
-  // supply a clock.
+  // supply a clock. The check of the data keeps its interval across restarts.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock)\.ts$|nodehost\/testkit\/)/;
+    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 

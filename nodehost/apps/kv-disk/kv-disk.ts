@@ -9,7 +9,7 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
-import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
+import { CHECK_DATA, ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import type { KvOptions } from "../kv/kv.js";
 import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
@@ -69,6 +69,11 @@ export class KvDisk implements OnDiskStateMachine {
   /** @internal */
   [ESTIMATE_BYTES](): number {
     return this.#table?.usedBytes ?? 0;
+  }
+
+  /** @internal */
+  [CHECK_DATA](signal: AbortSignal): Promise<void> {
+    return this.#opened.check(signal);
   }
 
   lookup(query: unknown): Uint8Array {

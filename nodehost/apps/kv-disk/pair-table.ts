@@ -30,11 +30,13 @@ import {
   ROW_KEY,
   type Sums,
 } from "./pair-codec.js";
-import { type OpenTable, openTable, type PairDb } from "./table-open.js";
+import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
 
 /** A layer is flushed at this size, so that one transaction blocks this thread only briefly. */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
+
+const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 
 interface Layer {
   /** null: the key is deleted. */
@@ -191,6 +193,11 @@ export class PairTable implements KvPairs {
     this.#flushedIndex = index;
   }
 
+  /** Reads all pairs in a child process, while the table stays in use. Rejects as `checkLiveLmdb` does. */
+  async check(signal: AbortSignal): Promise<void> {
+    await this.#opened.check?.(CHECK_PROGRAM, signal);
+  }
+
   async close(): Promise<void> {
     await this.#flushing?.catch(() => {});
     await this.#opened.close();
@@ -216,8 +223,12 @@ export class PairTable implements KvPairs {
   }
 
   #stored(key: string, transaction: Transaction | undefined): Pair | undefined {
-    const bytes = this.#db.get(keyOf(key), transaction === undefined ? {} : { transaction });
-    return bytes === undefined ? undefined : decodePair(bytes, key, this.#opened.file);
+    try {
+      const bytes = this.#db.get(keyOf(key), transaction === undefined ? {} : { transaction });
+      return bytes === undefined ? undefined : decodePair(bytes, key, this.#opened.file);
+    } catch (error) {
+      throw readError(this.#opened.file, error);
+    }
   }
 
   /** Freezes the last layer, if it has changes. Frozen layers do not change any more. */
@@ -281,11 +292,22 @@ export class TableView {
   *pairs(): Generator<{ readonly key: string; readonly value: string } | undefined> {
     const range = { start: PAIRS_FROM, end: PAIRS_TO, transaction: this.#transaction };
     const { db, file } = this.#table;
-    for (const { key, value } of db.getRange(range)) {
-      const name = nameOf(key);
-      yield this.#newer.has(name) ? undefined : { key: name, value: decodePair(value, name, file).value };
+    let count = 0;
+    try {
+      for (const { key, value } of db.getRange(range)) {
+        const name = nameOf(key);
+        if (!this.#newer.has(name)) count += 1;
+        yield this.#newer.has(name) ? undefined : { key: name, value: decodePair(value, name, file).value };
+      }
+    } catch (error) {
+      throw readError(file, error);
     }
-    for (const [key, pair] of this.#newer) yield pair === null ? undefined : { key, value: pair.value };
+    for (const [key, pair] of this.#newer) {
+      if (pair !== null) count += 1;
+      yield pair === null ? undefined : { key, value: pair.value };
+    }
+    // The receiver would notice it, too, but could not tell whose data is damaged.
+    if (count !== this.count) throw corrupt(file, `pairs are missing: ${count} are there, ${this.count} should be`);
   }
 
   close(): void {

@@ -4,7 +4,8 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
-import { OpError } from "../../../shared/errors.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+import { isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
@@ -13,9 +14,12 @@ import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums }
 /** Bytes that are hashed between two turns of the event loop. */
 const SUM_BYTES = 1024 * 1024;
 
+/** MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
+const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
+
 export type PairDb = RootDatabase<Buffer, Buffer>;
 
-export interface OpenTable {
+export interface OpenTable extends Pick<CheckedLmdb, "check"> {
   readonly db: PairDb;
   readonly directory: string;
   /** File name for error messages. */
@@ -70,6 +74,12 @@ async function checkSums(db: PairDb, { count, hash }: Sums, file: string): Promi
   throw corrupt(file, `pairs are missing or changed: ${pairs} are there, ${count} should be`);
 }
 
-function corrupt(file: string, what: string): OpError {
+/** The error to throw for that of a read. LMDB has errors of its own for damaged pages. */
+export function readError(file: string, error: unknown): unknown {
+  const code = isError(error) && "code" in error ? error.code : undefined;
+  return DAMAGED_PAGES.includes(code) ? corrupt(file, errorText(error)) : error;
+}
+
+export function corrupt(file: string, what: string): OpError {
   return new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
 }

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
 import { lmdbOptions, walkLmdb } from "../../../shared/lmdb/index.js";
+import { CHECK_DATA } from "../../../shared/types/storage.js";
 import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -147,6 +148,7 @@ test("a record that is missing after a crash is found at the start, and a clean 
   for (const key of [...db.getKeys({ start: Buffer.of(1), limit: 1 })]) await db.remove(key);
   await db.close();
   const clean = await opened(t, directory);
+  await assert.rejects(clean[CHECK_DATA](NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
   await assert.rejects(contentOf(clean), { code: "DL_ERR_LOGDB_CORRUPT" }, "no snapshot spreads the loss");
   await clean.close();
   const mark = join(directory, "in-use");
@@ -231,6 +233,7 @@ test("a read that meets damage fails alone, and a change that meets it is never 
   for (const key of ["a", "b"]) await shards.call(key, "write", [`the text of ${key}`, 0]);
   await first.update(entries());
   await first.sync();
+  await first[CHECK_DATA](NEVER);
   const copy = await tempDir();
   const file = join(copy, "data.mdb");
   writeFileSync(
@@ -239,6 +242,7 @@ test("a read that meets damage fails alone, and a change that meets it is never 
     "latin1",
   );
   const machine = await opened(t, copy);
+  await assert.rejects(machine[CHECK_DATA](NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /checksum/ });
   const find = (key: string) => () => machine.lookup(() => machine.find("note", key)?.key);
   assert.throws(find("a"), { code: "DL_ERR_LOGDB_CORRUPT" });
   assert.equal(find("b")(), "b");

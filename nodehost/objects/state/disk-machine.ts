@@ -8,7 +8,7 @@
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
+import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
@@ -71,6 +71,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   [ESTIMATE_BYTES](): number {
     return this.#mirror === undefined ? 0 : (this.#disk?.usedBytes ?? 0);
+  }
+
+  async [CHECK_DATA](signal: AbortSignal): Promise<void> {
+    await this.#disk?.checkRecords(signal);
   }
 
   useHostEnv(env: Pick<Env, "logger" | "now">): void {

@@ -26,13 +26,14 @@ import { nameOf, type OnDamage, Records } from "./records.js";
 import type { SlotCache } from "./slot-cache.js";
 
 const VERSION = 1;
+const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 const SUMMARY = nameOf(0, "", "");
 /** Records that are checked between two turns of the event loop. */
 const CHECKED_RECORDS = 2_000;
 /** Free pages that only deletions may use, in bytes and as a share of the file. A commit copies each page it changes. */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 
-interface Summary {
+export interface Summary {
   readonly version: number;
   readonly isComplete: boolean;
   /** The totals of each table. The name of the field is stored. */
@@ -42,6 +43,10 @@ interface Summary {
 export type { LmdbRewrite, RewriteQueue };
 export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
+
+export function countOf({ counts }: Totals): number {
+  return [...counts.values()].reduce((all, count) => all + count, 0);
+}
 
 export function lmdbOpener(options: OpenOptions): OpenLmdb {
   return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
@@ -145,6 +150,11 @@ export class DiskStore {
     this.#records.areDiscarded = false;
   }
 
+  /** Reads all records in a child process, while the store stays in use. Rejects as `checkLiveLmdb` does. */
+  async checkRecords(signal: AbortSignal): Promise<void> {
+    await this.#lmdb.check?.(CHECK_PROGRAM, signal);
+  }
+
   async close(): Promise<void> {
     this.#release();
     await this.#records.close();
@@ -176,7 +186,7 @@ export class DiskStore {
   }
 
   async #check(table: number, totals: Totals): Promise<void> {
-    const expected = [...totals.counts.values()].reduce((all, count) => all + count, 0);
+    const expected = countOf(totals);
     let count = 0;
     let sum = 0;
     for (const { hash } of this.#records.all(table)) {

@@ -126,7 +126,7 @@ export class Records {
     const key = keyOf(name);
     try {
       const value = this.#lmdb.db.get(key);
-      return value === undefined ? undefined : this.#decode(key, value);
+      return value === undefined ? undefined : decodeRecord(key, value);
     } catch (error) {
       throw this.damaged(errorText(error));
     }
@@ -182,7 +182,7 @@ export class Records {
   *all(table: number, transaction?: Transaction): Generator<StoredRecord> {
     const range = { start: Buffer.of(table), end: Buffer.of(table + 1), ...(transaction && { transaction }) };
     try {
-      for (const { key, value } of this.#lmdb.db.getRange(range)) yield this.#decode(key, value);
+      for (const { key, value } of this.#lmdb.db.getRange(range)) yield decodeRecord(key, value);
     } catch (error) {
       throw this.damaged(errorText(error));
     }
@@ -221,7 +221,7 @@ export class Records {
       for (const key of this.#lmdb.db.getKeys({ start, reverse })) {
         const isLong = key.length > NAME_BYTES;
         if (long.length > 0 && (!isLong || long[0]?.compare(key, 0, NAME_BYTES, 0, NAME_BYTES) !== 0)) yield* sorted();
-        if (isLong) long.push(Buffer.from(this.#decode(key, this.#lmdb.db.get(key) ?? Buffer.alloc(0)).name));
+        if (isLong) long.push(Buffer.from(decodeRecord(key, this.#lmdb.db.get(key) ?? Buffer.alloc(0)).name));
         else yield key;
       }
     } catch (error) {
@@ -229,13 +229,13 @@ export class Records {
     }
     yield* sorted();
   }
+}
 
-  #decode(key: Buffer, value: Buffer): StoredRecord {
-    if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== checksumOf(key, value)) {
-      throw new Error("a record does not have its checksum");
-    }
-    const start = HEAD_BYTES + (key.length > NAME_BYTES ? 4 + value.readUInt32LE(HEAD_BYTES) : 0);
-    const name = key.length > NAME_BYTES ? value.subarray(HEAD_BYTES + 4, start) : key;
-    return { name, hash: value.readInt32LE(4), body: value.subarray(start) };
+export function decodeRecord(key: Buffer, value: Buffer): StoredRecord {
+  if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== checksumOf(key, value)) {
+    throw new Error("a record does not have its checksum");
   }
+  const start = HEAD_BYTES + (key.length > NAME_BYTES ? 4 + value.readUInt32LE(HEAD_BYTES) : 0);
+  const name = key.length > NAME_BYTES ? value.subarray(HEAD_BYTES + 4, start) : key;
+  return { name, hash: value.readInt32LE(4), body: value.subarray(start) };
 }

@@ -1,0 +1,155 @@
+/**
+ * The background check: once per interval, the host reads the data of all its replicas (data-reader.ts), in the order of
+ * their shards. So damage is found while the other replicas are sound, and not by the copy of the next repair.
+ *
+ * Invariant: a restart loses neither the place in a round, nor which replicas are suspect. That needs the wall clock. A
+ * wrong one makes a round early, or late by at most one interval.
+ */
+import { type Env, type Gauge, pause } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import { type CheckProgress, NEVER_CHECKED, readCheckProgress, writeCheckProgress } from "../datadir/check-progress.js";
+import type { Engine, Replica } from "../engine/index.js";
+import type { DataReader } from "./data-reader.js";
+
+/** After a start, the host first starts its replicas and catches up. A suspect that is read again waits as long. */
+const SETTLE_MS = 10 * 60_000;
+const POLL_MS = 10_000;
+/** The least time between two writes of the place in a round. */
+const STORE_MS = 5_000;
+
+export interface DataCheckParts {
+  readonly env: Env;
+  readonly files: Files;
+  readonly dataDir: string;
+  readonly engine: Pick<Engine, "replicas" | "replica">;
+  readonly reader: Pick<DataReader, "read">;
+  readonly intervalMs: number;
+}
+
+export class DataCheck {
+  readonly #parts: DataCheckParts;
+  readonly #completed: Gauge;
+  readonly #stopped = new AbortController();
+  readonly #running: Promise<void>;
+  #progress: Omit<CheckProgress, "suspects"> = NEVER_CHECKED;
+  /** Shards that were found damaged or could not be read, with the time of their next reading. */
+  readonly #suspects = new Map<ShardId, TimeMs>();
+  /** What the file holds, as JSON. */
+  #stored = "";
+  #storedMs: TimeMs = 0;
+
+  constructor(parts: DataCheckParts) {
+    this.#parts = parts;
+    const { metrics } = parts.env;
+    const interval = metrics.gauge("drumline_data_check_interval_seconds", "Interval of the check of data; 0 if off");
+    interval.set(parts.intervalMs / 1_000);
+    this.#completed = metrics.gauge(
+      "drumline_data_check_completed_timestamp_seconds",
+      "When the last check of the data of all replicas ended; 0 before the first",
+    );
+    this.#completed.set(0);
+    this.#running = parts.intervalMs === 0 ? Promise.resolve() : this.#run();
+  }
+
+  /** Close the reader at the same time, because this waits for its reading. */
+  async close(): Promise<void> {
+    this.#stopped.abort();
+    await this.#running;
+  }
+
+  get #settleMs(): number {
+    return Math.min(SETTLE_MS, this.#parts.intervalMs);
+  }
+
+  async #run(): Promise<void> {
+    const { env, files, dataDir, intervalMs } = this.#parts;
+    const { signal } = this.#stopped;
+    const settledMs = env.now() + this.#settleMs;
+    const { suspects, ...progress } = await readCheckProgress(files, dataDir);
+    this.#progress = progress;
+    for (const shardId of suspects) this.#suspects.set(shardId, 0);
+    this.#stored = JSON.stringify(this.#toStore);
+    this.#completed.set(progress.completedAtMs / 1_000);
+    while (!signal.aborted) {
+      await pause(env.timers, Math.min(POLL_MS, intervalMs / 2), signal);
+      const isSettled = env.now() >= settledMs;
+      await this.#readSuspects(isSettled);
+      if (isSettled) await this.#continueRound();
+      this.#noteCompletion();
+      await this.#store();
+    }
+  }
+
+  /** The replica forgets its damage when it is started again. So it is read again, without waiting for the next round. */
+  async #readSuspects(isSettled: boolean): Promise<void> {
+    const { engine, env } = this.#parts;
+    for (const { shardId, rsm } of engine.replicas()) if (rsm.damage !== undefined) this.#suspects.set(shardId, 0);
+    for (const [shardId, dueMs] of [...this.#suspects]) {
+      const replica = engine.replica(shardId);
+      if (this.#stopped.signal.aborted) return;
+      if (replica?.working === true) {
+        if (env.now() >= dueMs && replica.rsm.damage === undefined) await this.#read(replica);
+      } else if (isSettled) this.#suspects.delete(shardId);
+    }
+  }
+
+  async #continueRound(): Promise<void> {
+    const { env, engine, intervalMs } = this.#parts;
+    const { signal } = this.#stopped;
+    if (signal.aborted) return;
+    const wallMs = Math.floor(env.wallClockMs());
+    if (this.#progress.nextShardId === null) {
+      const ageMs = wallMs - this.#progress.begunAtMs;
+      if (this.#progress.begunAtMs > 0 && ageMs >= 0 && ageMs < intervalMs) return;
+      this.#progress = { ...this.#progress, begunAtMs: wallMs, nextShardId: 0 };
+    }
+    const first = this.#progress.nextShardId ?? 0;
+    const shardIds = [...engine.replicas()].map(({ shardId }) => shardId).filter((shardId) => shardId >= first);
+    for (const shardId of shardIds.sort((a, b) => a - b)) {
+      const replica = engine.replica(shardId);
+      if (replica?.working === true) await this.#read(replica);
+      if (signal.aborted) return;
+      this.#progress = { ...this.#progress, nextShardId: shardId + 1 };
+      if (env.now() - this.#storedMs >= STORE_MS) await this.#store();
+    }
+    this.#progress = { ...this.#progress, nextShardId: null };
+  }
+
+  /** A round is complete when the replicas that it could not read, or whose snapshots it replaced, have been read again. */
+  #noteCompletion(): void {
+    const { env, engine } = this.#parts;
+    const { begunAtMs, completedAtMs, nextShardId } = this.#progress;
+    const wallMs = Math.floor(env.wallClockMs());
+    if (nextShardId !== null || (completedAtMs >= begunAtMs && completedAtMs <= wallMs)) return;
+    if ([...this.#suspects.keys()].some((shardId) => engine.replica(shardId)?.rsm.damage === undefined)) return;
+    this.#progress = { ...this.#progress, completedAtMs: wallMs };
+    this.#completed.set(wallMs / 1_000);
+    env.logger.info({ damaged: this.#suspects.size }, "the data of all replicas has been checked");
+  }
+
+  async #read(replica: Replica): Promise<void> {
+    const { env, reader } = this.#parts;
+    const { kind } = await reader.read(replica);
+    if (this.#stopped.signal.aborted) return;
+    if (kind === "sound") this.#suspects.delete(replica.shardId);
+    else this.#suspects.set(replica.shardId, env.now() + this.#settleMs);
+  }
+
+  get #toStore(): CheckProgress {
+    return { ...this.#progress, suspects: [...this.#suspects.keys()] };
+  }
+
+  async #store(): Promise<void> {
+    const { env, files, dataDir } = this.#parts;
+    const progress = this.#toStore;
+    const text = JSON.stringify(progress);
+    if (text === this.#stored) return;
+    this.#stored = text;
+    this.#storedMs = env.now();
+    await writeCheckProgress(files, dataDir, progress).catch((error: unknown) =>
+      env.logger.warn({ error: errorText(error) }, "the progress of the check of the data was not stored"),
+    );
+  }
+}

@@ -1,0 +1,26 @@
+/** The background check of a host, on real files. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
+import { Hosts, SHARD } from "../../test/kit/hosts.js";
+import { eventually } from "../../test/kit/wait.js";
+import { kvDiskApp } from "../apps/kv-disk/kv-disk.js";
+
+const OFTEN = { dataCheckIntervalMs: 1_000 };
+
+test("the only replica of a shard reports its damage, and serves what it can read", async (t) => {
+  const hosts = await Hosts.open(t, 1, OFTEN);
+  const host = hosts.host(0);
+  await host.startApp(hosts.members(1), false, kvDiskApp(), { shardId: SHARD, replicaId: 1 });
+  await hosts.put(0, "cold", "a cold value");
+  await host.syncRequestSnapshot(SHARD);
+  const [file = ""] = filesBelow(hosts.dataDir(0), /machines.*data\.mdb$/);
+  assert.equal(flipBitIn(file, "a cold value"), 1);
+  const trouble = await eventually("the damage is found", () => host.getShardInfo(SHARD).trouble);
+  assert.deepEqual([trouble.kind, trouble.servesOn], ["damaged", true]);
+  assert.match(trouble.damage ?? "", /data\.mdb: .* key "cold" does not have its checksum/);
+  assert.match(host.writeHealthMetrics(), /^drumline_replicas_damaged 1$/m);
+  await hosts.put(0, "warm", "new");
+  assert.equal(await hosts.get(0, "warm"), "new");
+  await assert.rejects(hosts.staleGet(0, "cold"), { code: "DL_ERR_LOGDB_CORRUPT" });
+});

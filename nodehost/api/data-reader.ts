@@ -1,0 +1,127 @@
+/**
+ * Reads the data of a replica against its checksums: the newest snapshot, and the store of a machine of Drumline on
+ * disk. The background check (data-check.ts) and scrubs use it. It runs no code of the application.
+ *
+ * Invariant: a host reads one replica at a time.
+ */
+import { type Counter, type Env, pause } from "../../shared/env/env.js";
+import { detailOf, errorText } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { Index } from "../../shared/types/ids.js";
+import { CHECK_DATA } from "../../shared/types/storage.js";
+import type { Replica } from "../engine/index.js";
+import { type Background, isDamage, type SnapshotStore } from "../rsm/index.js";
+
+export interface DataVerdict {
+  /** `unread`: the check could not run to its end, so the data may be sound. */
+  readonly kind: "reading" | "sound" | "damaged" | "unread";
+  /** Empty unless it is damaged or unread. */
+  readonly problem: string;
+}
+
+interface CheckedMachine {
+  /** Rejects with DL_ERR_LOGDB_CORRUPT for damage. Any other error says nothing about the data. */
+  [CHECK_DATA]?(signal: AbortSignal): Promise<void>;
+}
+
+const SOUND: DataVerdict = { kind: "sound", problem: "" };
+const READING: DataVerdict = { kind: "reading", problem: "" };
+
+export class DataReader {
+  readonly #env: Env;
+  readonly #snapshots: SnapshotStore;
+  readonly #background: Background;
+  readonly #damagedSnapshots: Counter;
+  readonly #failures: Counter;
+  readonly #closed = new AbortController();
+  /** The last reading for a scrub, by the index of its mark. */
+  readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
+  #queue: Promise<unknown> = Promise.resolve();
+
+  constructor(env: Env, snapshots: SnapshotStore, background: Background) {
+    this.#env = env;
+    this.#snapshots = snapshots;
+    this.#background = background;
+    const { metrics } = env;
+    this.#damagedSnapshots = metrics.counter(
+      "drumline_snapshots_damaged_total",
+      "Snapshots that a check found damaged",
+    );
+    this.#failures = metrics.counter("drumline_data_check_failures_total", "Checks of replicas that could not finish");
+  }
+
+  /** Never rejects. Damage is also told to the replica, which then gets repaired. */
+  read(replica: Replica): Promise<DataVerdict> {
+    const verdict = this.#queue.then(() => this.#read(replica));
+    this.#queue = verdict;
+    return verdict;
+  }
+
+  /** For the polls of a scrub. Reads the replica once for each mark, so that only who may append a mark causes that load. */
+  poll(replica: Replica, index: Index): DataVerdict {
+    const { rsm } = replica;
+    if (rsm.damage !== undefined) return { kind: "damaged", problem: rsm.damage.what };
+    const known = this.#scrubs.get(replica);
+    if (known !== undefined && known.index >= index) return known.verdict;
+    const { state } = rsm.stateAt(index);
+    if (state === "pending" || state === "passed") return { kind: "unread", problem: `it has no mark at ${index}` };
+    const scrub = { index, verdict: READING };
+    this.#scrubs.set(replica, scrub);
+    void this.read(replica).then((verdict) => {
+      scrub.verdict = verdict;
+    });
+    return READING;
+  }
+
+  /** Resolves when no file is read any more. */
+  async close(): Promise<void> {
+    this.#closed.abort();
+    await this.#queue;
+  }
+
+  async #read(replica: Replica): Promise<DataVerdict> {
+    const { shardId, replicaId } = replica;
+    try {
+      const ofStore = await this.#readStore(replica);
+      return ofStore ?? (await this.#readSnapshot(replica)) ?? SOUND;
+    } catch (error) {
+      if (!replica.working || this.#closed.signal.aborted) return { kind: "unread", problem: "it was stopped" };
+      this.#failures.add(1);
+      this.#env.logger.warn({ shardId, replicaId, error: errorText(error) }, "the data of a replica was not checked");
+      return { kind: "unread", problem: errorText(error) };
+    }
+  }
+
+  async #readStore({ rsm, working }: Replica): Promise<DataVerdict | undefined> {
+    const machine: CheckedMachine = rsm.machine ?? {};
+    try {
+      if (!working) throw new Error("the replica is stopped");
+      if (rsm.damage === undefined) await machine[CHECK_DATA]?.(this.#closed.signal);
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      rsm.noteDamage?.(error);
+    }
+    return rsm.damage && { kind: "damaged", problem: rsm.damage.what };
+  }
+
+  async #readSnapshot({ snapshotter, config }: Replica): Promise<DataVerdict | undefined> {
+    const meta = snapshotter.newest;
+    // A witness has no files.
+    if (meta === undefined || config.isWitness) return undefined;
+    const { signal } = this.#closed;
+    try {
+      for await (const chunk of this.#snapshots.readFile(meta)) {
+        await pause(this.#env.timers, (1_000 * chunk.length) / LIMITS.dataCheckBytesPerSecond, signal);
+        await this.#background.turn();
+        signal.throwIfAborted();
+      }
+      return undefined;
+    } catch (error) {
+      // A newer snapshot has taken its place, and its file may be gone.
+      if (meta !== snapshotter.newest) return undefined;
+      if (!isDamage(error)) throw error;
+      this.#damagedSnapshots.add(1);
+      return { kind: "damaged", problem: detailOf(error) };
+    }
+  }
+}

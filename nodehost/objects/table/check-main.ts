@@ -1,0 +1,36 @@
+/** The child process that checks the records of a DiskStore in use (shared/lmdb/live-check.ts). */
+import { checkAsChild, type RecordChecker } from "../../../shared/lmdb/index.js";
+import { decodeValue } from "../../../shared/objects/value.js";
+import { countOf, type Summary } from "./disk-store.js";
+import { decodeRecord } from "./records.js";
+
+class StoreChecker implements RecordChecker {
+  #summary: Summary | undefined;
+  /** By the number of the table. */
+  readonly #found = new Map<number, { count: number; sum: number }>();
+
+  add(key: Buffer, value: Buffer): void {
+    const { hash, body } = decodeRecord(key, value);
+    const table = key[0] ?? 0;
+    if (table === 0) {
+      this.#summary = decodeValue(Buffer.from(body)) as Summary;
+      return;
+    }
+    const totals = this.#found.get(table) ?? { count: 0, sum: 0 };
+    totals.count += 1;
+    totals.sum = (totals.sum + hash) | 0;
+    this.#found.set(table, totals);
+  }
+
+  compareTotals(): void {
+    if (this.#summary === undefined && this.#found.size > 0) throw new Error("the summary record is missing");
+    if (this.#summary?.isComplete !== true) return;
+    for (const [at, totals] of this.#summary.sheets.entries()) {
+      const { count = 0, sum = 0 } = this.#found.get(at + 1) ?? {};
+      if (count === countOf(totals) && sum === totals.sum) continue;
+      throw new Error(`records are missing or changed: found ${count}, expected ${countOf(totals)}`);
+    }
+  }
+}
+
+checkAsChild(new StoreChecker());

@@ -1,0 +1,111 @@
+/** The check of an environment in use, with the records of kv-disk. */
+import assert from "node:assert/strict";
+import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { keyOf } from "../../nodehost/apps/kv-disk/pair-codec.js";
+import { PairTable } from "../../nodehost/apps/kv-disk/pair-table.js";
+import { tempDir } from "../../test/kit/temp.js";
+import { openCheckedLmdb, openLmdb } from "./index.js";
+import { readRecords } from "./live-reader.js";
+import { WalkStep } from "./walk-steps.js";
+
+const NEVER = new AbortController().signal;
+const PAGE_BYTES = 4_096;
+const LEAF = 2;
+const BRANCH = 1;
+
+async function filled(t: TestContext) {
+  const directory = await tempDir();
+  const table = await PairTable.open(directory);
+  t.after(() => table.close());
+  const put = async (from: number, count: number, value: string): Promise<void> => {
+    for (let n = from; n < from + count; n++) table.set(`key ${1_000 + n}`, value, Buffer.from(value));
+    await table.applied(table.index + 1);
+    await table.flush();
+  };
+  await put(0, 300, "v".repeat(100));
+  return { directory, table, put };
+}
+
+/** Changes each page of this kind in place. */
+function changePages(directory: string, kind: number, change: (page: Buffer) => void): void {
+  const file = join(directory, "data.mdb");
+  const bytes = readFileSync(file);
+  const descriptor = openSync(file, "r+");
+  for (let at = 2 * PAGE_BYTES; at < bytes.length; at += PAGE_BYTES) {
+    const page = bytes.subarray(at, at + PAGE_BYTES);
+    if ((page.readUInt16LE(18) & 0xf) !== kind) continue;
+    change(page);
+    writeSync(descriptor, page, 0, PAGE_BYTES, at);
+  }
+  closeSync(descriptor);
+}
+
+test("a table that grows during its check is sound", async (t) => {
+  const { table, put } = await filled(t);
+  await put(300, 200, "w".repeat(50_000));
+  let isDone = false;
+  const checked = table.check(NEVER).finally(() => {
+    isDone = true;
+  });
+  for (let n = 500; !isDone; n += 5) await put(n % 1_500, 5, "x".repeat(20_000));
+  await checked;
+});
+
+test("pages that crash their reader are damage, and cost only the child", async (t) => {
+  const { directory, table } = await filled(t);
+  changePages(directory, LEAF, (page) => page.fill(0xfe, 24));
+  await assert.rejects(table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT" });
+});
+
+test("a changed key of an inner page is damage, although all records have their checksums", async (t) => {
+  const { directory, table } = await filled(t);
+  changePages(directory, BRANCH, (page) => page.write("key 9", page.indexOf("key 1")));
+  await assert.rejects(table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /not found by its key/ });
+});
+
+test("a record that has vanished is damage", async (t) => {
+  const { directory, table } = await filled(t);
+  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  await db.remove(keyOf("key 1007"));
+  await db.close();
+  await assert.rejects(table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /299 are there, 300 should be/ });
+  const view = table.view();
+  assert.throws(() => [...view.pairs()], { code: "DL_ERR_LOGDB_CORRUPT" }, "a copy finds it, too");
+  view.close();
+});
+
+test("a reader lets its transaction go when commits pile up, and then compares no totals", async (t) => {
+  const db = await openLmdb<Buffer, Buffer>(await tempDir(), { keyEncoding: "binary" });
+  t.after(() => db.close());
+  for (let n = 1; n <= 3; n++) db.putSync(Buffer.of(n), Buffer.alloc(5_000_000, n));
+  const read = (commits: number) => {
+    const seen: (number | string | undefined)[] = [];
+    const checker = {
+      add: (_: Buffer, value: Buffer) => void seen.push(value[0]),
+      compareTotals: () => void seen.push("totals"),
+    };
+    readRecords(db, checker, () => {
+      if (seen.length === 1) for (let n = 0; n < commits; n++) db.putSync(Buffer.of(3), Buffer.of(commits));
+    });
+    return seen;
+  };
+  assert.deepEqual(read(8), [1, 2, 3, "totals"]);
+  assert.deepEqual(read(9), [1, 2, 9]);
+});
+
+test("closing ends a check, and a child that is killed from outside has found nothing", async () => {
+  const directory = await tempDir();
+  const lmdb = await openCheckedLmdb(directory, async (opened) => opened);
+  const check = (name: string, code: string): Promise<void> => {
+    writeFileSync(join(directory, name), `require("fs").writeSync(1, ${JSON.stringify(WalkStep.Begun)}); ${code}`);
+    return lmdb.check?.(pathToFileURL(join(directory, name)), NEVER) ?? assert.fail();
+  };
+  await assert.rejects(check("killed.cjs", "process.kill(process.pid, 'SIGKILL')"), { code: "DL_ERR_STORAGE_FAILED" });
+  await assert.rejects(check("crash.cjs", "process.kill(process.pid, 'SIGSEGV')"), { code: "DL_ERR_LOGDB_CORRUPT" });
+  const endless = assert.rejects(check("endless.cjs", "setInterval(() => {}, 1000)"), { code: "DL_ERR_CANCELED" });
+  await lmdb.close();
+  await endless;
+});

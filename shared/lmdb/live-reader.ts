@@ -1,0 +1,122 @@
+/**
+ * The child process of live-check.ts: reads all records of an environment while its host writes to it. It tells on stdout
+ * how far it got (walk-steps.ts), with a dot for each slice, and on stderr what stopped it.
+ *
+ * Invariant: LMDB reuses no page that an open reader may need. So a transaction ends with the first slice that finds it
+ * more than `COMMITS_MAX` commits old, and the next one goes on at the following key.
+ */
+import { accessSync, constants, writeSync } from "node:fs";
+import { setPriority } from "node:os";
+import { join } from "node:path";
+import { open, type RootDatabase, type Transaction } from "lmdb";
+import { detailOf, errorText, isOpError } from "../errors.js";
+import { LIMITS } from "../limits.js";
+import { isSystemFailure } from "./open.js";
+import { lmdbOptions } from "./options.js";
+import { WalkStep } from "./walk-steps.js";
+
+/** Knows the format of the records. Both methods throw if they find damage. */
+export interface RecordChecker {
+  /** Gets the records in the order of their keys. The value is valid during the call only. */
+  add(key: Buffer, value: Buffer): void;
+  /** Compares the records with the stored totals. Called only if all of them came from one transaction. */
+  compareTotals(): void;
+}
+
+type Db = RootDatabase<Buffer, Buffer>;
+
+const COMMITS_MAX = 8;
+const SLICE = { bytes: 4 * 1024 * 1024, ms: 100 };
+const NICENESS = 10;
+const [STDOUT, STDERR] = [1, 2];
+/** lmdb passes a buffer that it uses again, with the `length` of the value. */
+const UNCOPIED = {
+  encode: (value: Uint8Array) => value,
+  decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
+};
+
+/** The whole program of a child. Its argument is the directory. */
+export function checkAsChild(checker: RecordChecker): never {
+  const directory = process.argv[2] ?? "";
+  try {
+    yieldProcessor();
+    // lmdb may crash on a file that it cannot open, which would look like damage.
+    accessSync(join(directory, "data.mdb"), constants.R_OK);
+    accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
+    writeSync(STDOUT, WalkStep.Begun);
+    const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
+    readRecords(db, checker, pace);
+    writeSync(STDOUT, WalkStep.Sound);
+  } catch (error) {
+    writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
+    writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
+  }
+  // A preload may have left timers or servers.
+  process.exit(0);
+}
+
+function yieldProcessor(): void {
+  try {
+    setPriority(NICENESS);
+  } catch {
+    // The host runs at a lower priority already.
+  }
+}
+
+/** Leaves the disk to the host. The dot also ends a child whose parent is gone, with EPIPE. */
+function pace(bytes: number, tookMs: number): void {
+  writeSync(STDOUT, ".");
+  const restMs = (1_000 * bytes) / LIMITS.dataCheckBytesPerSecond - tookMs;
+  if (restMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, restMs);
+}
+
+/** `afterSlice` may block. */
+export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof pace): void {
+  const commits = (): number => (db.getStats() as { readonly lastTxnId: number }).lastTxnId;
+  let begunAt = commits();
+  db.resetReadTxn();
+  let transaction = db.useReadTransaction();
+  let isWhole = true;
+  try {
+    for (let last: Buffer | undefined; ; ) {
+      const beganMs = performance.now();
+      const slice = readSlice(db, checker, transaction, last);
+      if (slice === undefined) break;
+      last = slice.last;
+      afterSlice(slice.bytes, performance.now() - beganMs);
+      if (commits() - begunAt <= COMMITS_MAX) continue;
+      begunAt = commits();
+      transaction.done();
+      db.resetReadTxn();
+      transaction = db.useReadTransaction();
+      isWhole = false;
+    }
+  } finally {
+    transaction.done();
+  }
+  if (isWhole) checker.compareTotals();
+}
+
+/** Reads records after the key `after`. Undefined if it has reached the end. */
+function readSlice(
+  db: Db,
+  checker: RecordChecker,
+  transaction: Transaction,
+  after: Buffer | undefined,
+): { readonly last: Buffer; readonly bytes: number } | undefined {
+  const endMs = performance.now() + SLICE.ms;
+  let [last, bytes] = [after, 0];
+  // Without a start, a range leaves out the keys that begin with a byte below 5.
+  const range = { start: after ?? Buffer.of(0), exclusiveStart: after !== undefined, transaction };
+  for (const { key, value } of db.getRange(range)) {
+    // This also ends the reading of pages that form a cycle.
+    if (last !== undefined && key.compare(last) <= 0) throw new Error("the keys are out of order");
+    checker.add(key, value);
+    bytes += key.length + value.length;
+    // A range does not use the keys of the inner pages, which guide a search.
+    if (db.get(key, { transaction }) === undefined) throw new Error("a record is not found by its key");
+    last = key;
+    if (bytes >= SLICE.bytes || performance.now() >= endMs) return { last, bytes };
+  }
+  return undefined;
+}
