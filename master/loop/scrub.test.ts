@@ -33,7 +33,7 @@ function quickEnv(): Env {
 type StateOf = (replicaId: number, mark: number) => string;
 
 /** `stateOf` returns a hash, "" for pending, or "-" for a state machine without a hash. */
-function rig(shards: number, stateOf: StateOf): Rig {
+function rig(shards: number, stateOf: StateOf, dataOf = (_replicaId: number): string => "sound"): Rig {
   const world = World.ready(
     5,
     Array.from({ length: shards }, () => ({})),
@@ -41,6 +41,10 @@ function rig(shards: number, stateOf: StateOf): Rig {
   world.run(10_000);
   /** Number of outstanding answers by shard. */
   const open = new Map<number, number>();
+  const replicaAt = (apiAddress: string, shardId: number): number => {
+    const host = world.hosts.get(apiAddress.split(":")[0] ?? "");
+    return [...(host?.replicas.get(shardId)?.keys() ?? [])][0] ?? 0;
+  };
   const source: StateSource = {
     async mark(_api, shardId) {
       open.set(shardId, 3);
@@ -51,18 +55,19 @@ function rig(shards: number, stateOf: StateOf): Rig {
       return 100 + count;
     },
     async stateAt(apiAddress, shardId, index) {
-      const [replicaId = 0] =
-        world.hosts
-          .get(apiAddress.split(":")[0] ?? "")
-          ?.replicas.get(shardId)
-          ?.keys() ?? [];
+      const replicaId = replicaAt(apiAddress, shardId);
       const hash = stateOf(replicaId, index - 100);
       if (hash === "lost") throw new OpError("DL_ERR_SHARD_NOT_FOUND", "it is gone");
       const left = (open.get(shardId) ?? 0) - (hash === "" ? 0 : 1);
       if (left > 0) open.set(shardId, left);
       else open.delete(shardId);
       const state = hash === "" ? "pending" : hash === "-" ? "unhashed" : "hashed";
+      if (hash === "throws") return { replicaId, state: "unhashed", hash: "", error: "Error: row 7" };
       return { replicaId, state, hash: state === "hashed" ? hash : "" };
+    },
+    async readDataAt(apiAddress, shardId) {
+      const replicaId = replicaAt(apiAddress, shardId);
+      return { replicaId, kind: dataOf(replicaId), problem: "the reason" };
     },
   };
   const commands: Command[] = [];
@@ -110,6 +115,38 @@ test("a minority that differs twice is quarantined", async () => {
   assert.deepEqual(r.world.state.quarantines.get(1)?.replicaIds, [votersOf(r.world)[1]]);
   const [finding] = r.scrubber.progress.findings;
   assert.deepEqual([finding?.verdict, finding?.index], ["diverged", 102]);
+});
+
+test("damage is named although the hashes are equal, however long the reading takes", async () => {
+  let polls = 600;
+  const kindOf = (replicaId: number) => ["", "damaged", "unread"][votersOf(r.world).indexOf(replicaId)] ?? "";
+  const r: Rig = rig(
+    1,
+    () => "same",
+    (replicaId) => (polls-- > 0 ? "reading" : kindOf(replicaId)),
+  );
+  r.scrubber.begin([1], "test");
+  await r.scrubber.ended();
+  const { equal, findings } = r.scrubber.progress;
+  const [, second, third] = votersOf(r.world);
+  assert.deepEqual(
+    findings.map((f) => [f.verdict, ...f.replicaIds]),
+    [
+      ["damaged", second],
+      ["unchecked", third],
+    ],
+  );
+  assert.match(findings[0]?.text ?? "", new RegExp(`^replica ${second} on \\S+ is damaged: the reason$`));
+  assert.deepEqual([equal, r.world.state.quarantines.size], [0, 0]);
+});
+
+test("the error of a getHash is shown, even if the other replicas agree", async () => {
+  const r: Rig = rig(1, (replicaId) => (replicaId === votersOf(r.world)[1] ? "throws" : "same"));
+  r.scrubber.begin([1], "test");
+  await r.scrubber.ended();
+  const [finding] = r.scrubber.progress.findings;
+  assert.equal(finding?.verdict, "unchecked");
+  assert.match(finding.text, /its getHash failed: Error: row 7/);
 });
 
 test("a difference that does not repeat is ignored", async () => {

@@ -4,6 +4,9 @@
  * hashes. A replica that differs twice from an agreeing majority is quarantined (master/db/update-scrub.ts) and
  * replaced like a lost one. Without a majority nothing is changed, and an event alerts the operators.
  *
+ * A hash may be a stored sum, so every replica also reads its data against the checksums (nodehost/api/data-reader.ts).
+ * A replica that finds damage reports it by itself, and the scrub only names it.
+ *
  * The load is limited: two shards at a time, and after each check a pause of the same length. A run ends with the
  * leadership in which it started.
  */
@@ -26,7 +29,13 @@ export interface StateSource {
     apiAddress: string,
     shardId: ShardId,
     index: Index,
-  ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string }>;
+  ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string; readonly error?: string }>;
+  /** `kind` is that of a host's DataVerdict, or empty if the host is too old to read its data. */
+  readDataAt(
+    apiAddress: string,
+    shardId: ShardId,
+    index: Index,
+  ): Promise<{ readonly replicaId: ReplicaId; readonly kind: string; readonly problem: string }>;
 }
 
 export interface ScrubOptions {
@@ -39,7 +48,7 @@ export interface ScrubOptions {
 
 export interface ScrubFinding {
   readonly shardId: ShardId;
-  readonly verdict: Exclude<Verdict["kind"], "equal">;
+  readonly verdict: Exclude<Verdict["kind"], "equal"> | "damaged";
   readonly text: string;
   /** 0 if nothing was compared. */
   readonly index: Index;
@@ -64,6 +73,8 @@ const PAUSE_MIN_MS = 10;
 const TIMEOUT_MS = 30_000;
 const ASK_AGAIN_MS = 50;
 const ASK_AGAIN_MAX_MS = 2_000;
+/** A replica that finds damage is removed within seconds, and must be asked before that. */
+const ASK_READER_MAX_MS = 250;
 const FINDINGS_MAX = 1_000;
 
 const NEVER: ScrubProgress = {
@@ -79,6 +90,8 @@ const NEVER: ScrubProgress = {
 interface Checked extends Verdict {
   readonly index: Index;
 }
+
+type Finding = Omit<ScrubFinding, "shardId">;
 
 export class Scrubber {
   readonly #options: ScrubOptions;
@@ -148,8 +161,10 @@ export class Scrubber {
 
   async #scrub(shardId: ShardId): Promise<void> {
     let verdict: Checked;
+    let ofData: Finding[] = [];
     try {
       verdict = await this.#check(shardId);
+      ofData = await this.#readData(shardId, verdict.index);
       // Check again: only a difference that persists counts.
       if (verdict.kind === "diverged") {
         const again = await this.#check(shardId);
@@ -161,16 +176,17 @@ export class Scrubber {
     } catch (error) {
       verdict = { kind: "unchecked", replicaIds: [], text: errorText(error), index: 0 };
     }
-    this.#note(shardId, verdict);
+    this.#note(shardId, verdict, ofData);
   }
 
-  #note(shardId: ShardId, { kind, text, index, replicaIds }: Checked): void {
+  #note(shardId: ShardId, { kind, text, index, replicaIds }: Checked, ofData: readonly Finding[]): void {
     const { checked, equal, findings } = this.#progress;
-    const found = kind === "equal" ? [] : [{ shardId, verdict: kind, text, index, replicaIds }];
+    const ofHashes = kind === "equal" ? [] : [{ verdict: kind, text, index, replicaIds }];
+    const found = [...ofData, ...ofHashes].map((finding) => ({ shardId, ...finding }));
     this.#progress = {
       ...this.#progress,
       checked: checked + 1,
-      equal: equal + (kind === "equal" ? 1 : 0),
+      equal: equal + (found.length === 0 ? 1 : 0),
       findings: findings.length < FINDINGS_MAX ? [...findings, ...found] : findings,
     };
   }
@@ -188,10 +204,53 @@ export class Scrubber {
     const answers = await Promise.all(
       dataMembers(shard).map((member) => this.#ask(view, shardId, { ...member, index })),
     );
-    return { ...judge(answers), index };
+    const verdict = judge(answers);
+    // The others may agree, but an error of the application must not pass for a sound shard.
+    const isHidden = verdict.kind === "equal" && answers.some(({ hasFailed }) => hasFailed === true);
+    return { ...verdict, kind: isHidden ? "unchecked" : verdict.kind, index };
   }
 
-  async #ask(view: PlanView, shardId: ShardId, member: Member & { readonly index: Index }): Promise<StateAnswer> {
+  /** At most one finding for the damaged replicas, and one for those that could not read their data. */
+  async #readData(shardId: ShardId, index: Index): Promise<Finding[]> {
+    const shard = this.#view()?.db.shards.get(shardId);
+    if (shard === undefined || index === 0) return [];
+    const read = async (member: Member) => ({ ...member, ...(await this.#awaitData(shardId, member, index)) });
+    const answers = await Promise.all(dataMembers(shard).map(read));
+    return (["damaged", "unchecked"] as const).flatMap((verdict) => {
+      const found = answers.filter(({ kind }) => kind === (verdict === "damaged" ? "damaged" : "unread"));
+      const what = verdict === "damaged" ? "is damaged" : "has not read its data";
+      const text = found.map((a) => `replica ${a.replicaId} on ${a.hostId} ${what}: ${a.problem}`).join("; ");
+      return found.length === 0 ? [] : { verdict, text, index, replicaIds: found.map(({ replicaId }) => replicaId) };
+    });
+  }
+
+  /**
+   * Reading takes as long as the data needs, and the host gives up if it makes no progress. A member that cannot be asked
+   * at all has no verdict, as it has no hash.
+   */
+  async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
+    const { env, source } = this.#options;
+    let heardMs: number | undefined;
+    for (let pauseMs = ASK_AGAIN_MS; ; pauseMs = Math.min(2 * pauseMs, ASK_READER_MAX_MS)) {
+      const view = this.#view();
+      if (view === undefined) return { kind: "unread", problem: "this master is no longer the leader" };
+      try {
+        const apiAddress = apiOf(view, hostId);
+        if (apiAddress === undefined) throw new OpError("DL_ERR_UNREACHABLE", `host ${hostId} cannot be asked`);
+        const { kind, problem, ...answer } = await source.readDataAt(apiAddress, shardId, index);
+        if (answer.replicaId !== replicaId) throw new OpError("DL_ERR_REPLICA_REMOVED", `replica ${replicaId}`);
+        if (kind !== "reading") return { kind, problem };
+        heardMs = env.now();
+      } catch (error) {
+        if (heardMs === undefined) return { kind: "", problem: "" };
+        const mayPass = isOpError(error) && error.retryable && env.now() - heardMs < TIMEOUT_MS;
+        if (!mayPass) return { kind: "unread", problem: errorText(error) };
+      }
+      await this.#wait(pauseMs);
+    }
+  }
+
+  async #ask(view: PlanView, shardId: ShardId, member: Member & { readonly index: Index }): Promise<Answer> {
     const { replicaId, hostId, votes, index } = member;
     const { env, source } = this.#options;
     const none = (why: string): StateAnswer => ({ replicaId, votes, hash: undefined, why });
@@ -204,6 +263,7 @@ export class Scrubber {
         const answer = await source.stateAt(apiAddress, shardId, index);
         if (answer.replicaId !== replicaId) return none(`host ${hostId} runs replica ${answer.replicaId}`);
         if (answer.state === "hashed") return { replicaId, votes, hash: answer.hash, why: "" };
+        if (answer.error !== undefined) return { ...none(`its getHash failed: ${answer.error}`), hasFailed: true };
         if (answer.state === "unhashed") return none("its state machine provides no hash");
         if (answer.state !== "pending") return none(`it went past index ${index} without a hash`);
       } catch (error) {
@@ -233,7 +293,7 @@ export class Scrubber {
   async #tellEnd(by: string): Promise<void> {
     const { total, checked, equal, findings } = this.#progress;
     const count = (kind: ScrubFinding["verdict"]): number => findings.filter((f) => f.verdict === kind).length;
-    const bad = count("diverged") + count("poisoned");
+    const bad = count("diverged") + count("poisoned") + count("damaged");
     const counts = `${equal} equal, ${bad} not, ${count("unchecked")} unchecked`;
     const text = `${checked} of ${total} shards compared (${by}): ${counts}`;
     await this.#tell(bad === 0 ? "info" : "warning", "scrub.ended", 0, text).catch((error: unknown) => {
@@ -250,6 +310,13 @@ export class Scrubber {
   #wait(forMs: number): Promise<void> {
     return pause(this.#options.env.timers, this.#stopped ? 0 : forMs);
   }
+}
+
+type Answer = StateAnswer & { readonly hasFailed?: boolean };
+
+interface DataAnswer {
+  readonly kind: string;
+  readonly problem: string;
 }
 
 interface Member {
@@ -292,5 +359,7 @@ export function hostStates(access: ClientAccess): StateSource {
   return {
     mark: (apiAddress, shardId) => call(apiAddress, (c) => c.markState(shardId, { timeoutMs: CALL_MS })),
     stateAt: (apiAddress, shardId, index) => call(apiAddress, (c) => c.stateAt(shardId, index, { timeoutMs: CALL_MS })),
+    readDataAt: (apiAddress, shardId, index) =>
+      call(apiAddress, (c) => c.readDataAt(shardId, index, { timeoutMs: CALL_MS })),
   };
 }

@@ -272,7 +272,8 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
       return { index: await host.markState(shardId, callOptions(timeoutMs, { signal })) };
     },
     async getStateHash({ shardId, index }) {
-      return { replicaId: host.getShardInfo(shardId).replicaId, ...host.stateAt(shardId, index) };
+      const { replicaId } = host.getShardInfo(shardId, { skipStateHash: true });
+      return { replicaId, ...host.stateAt(shardId, index) };
     },
     async requestSnapshot(request, { signal }) {
       const { shardId, compactionOverhead, timeoutMs, exportPath } = request;

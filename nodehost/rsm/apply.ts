@@ -316,13 +316,13 @@ export class Applier {
   #check(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: all replicas would fail alike.
-    const unhashed = (): void => this.checks.note(index, undefined);
+    const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));
     try {
       const hash = this.#options.machine.machine.getHash?.();
       if (isThenable(hash)) return Promise.resolve(hash).then((late) => this.checks.note(index, late), unhashed);
       this.checks.note(index, hash);
-    } catch {
-      unhashed();
+    } catch (error) {
+      unhashed(error);
     }
     return undefined;
   }

@@ -49,6 +49,7 @@ test("a machine without a hash, or whose hash throws, is unhashed and continues"
   rsm.enqueue([mark(1), ...commands(2, 3)]);
   await drain(rsm);
   assert.equal(rsm.stateAt(1).state, "unhashed");
+  assert.equal(rsm.stateAt(1).error, "Error: no");
   assert.equal(rsm.applied, 3);
 });
 

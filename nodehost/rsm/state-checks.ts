@@ -15,23 +15,37 @@ export const STATE_MARK: Uint8Array = Uint8Array.of(1);
 
 /** Number of marks whose hashes are kept. */
 const KEPT_MAX = 4;
+const ERROR_LENGTH_MAX = 400;
 
 /**
  * The state of a replica at a mark. `pending`: the mark is not applied yet. `passed`: there is no hash, because a
  * snapshot skipped the index, the entry is not a mark, or its hash was dropped. `unhashed`: the machine has no hash.
  */
-export type StateAt = { readonly state: "pending" | "passed" | "unhashed" | "hashed"; readonly hash: string };
+export type StateAt = {
+  readonly state: "pending" | "passed" | "unhashed" | "hashed";
+  readonly hash: string;
+  /** Only if unhashed: the error that `getHash` has thrown. */
+  readonly error?: string;
+};
 
 export function isStateMark({ type, cmd }: Pick<Entry, "type" | "cmd">): boolean {
   return type === EntryType.Noop && cmd.length === 1 && cmd[0] === STATE_MARK[0];
 }
 
 export class StateChecks {
-  readonly #hashes = new LazyMap<Index, string | undefined>();
+  readonly #hashes = new LazyMap<Index, StateAt>();
 
   /** `hash` is undefined if the machine has none. */
   note(index: Index, hash: string | undefined): void {
-    this.#hashes.set(index, hash);
+    this.#keep(index, hash === undefined ? { state: "unhashed", hash: "" } : { state: "hashed", hash });
+  }
+
+  noteFailure(index: Index, error: string): void {
+    this.#keep(index, { state: "unhashed", hash: "", error: error.slice(0, ERROR_LENGTH_MAX) });
+  }
+
+  #keep(index: Index, state: StateAt): void {
+    this.#hashes.set(index, state);
     for (const oldest of this.#hashes.keys()) {
       if (this.#hashes.size <= KEPT_MAX) return;
       this.#hashes.delete(oldest);
@@ -40,8 +54,6 @@ export class StateChecks {
 
   at(index: Index, applied: Index): StateAt {
     if (index > applied) return { state: "pending", hash: "" };
-    if (!this.#hashes.has(index)) return { state: "passed", hash: "" };
-    const hash = this.#hashes.get(index);
-    return hash === undefined ? { state: "unhashed", hash: "" } : { state: "hashed", hash };
+    return this.#hashes.get(index) ?? { state: "passed", hash: "" };
   }
 }

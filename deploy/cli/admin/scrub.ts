@@ -9,7 +9,7 @@ export interface ScrubFlags extends OrderFlags {
   readonly release?: boolean;
 }
 
-/** Without names all shards are compared. Returns exit code 1 if states differ or the run is incomplete. */
+/** Without names all shards are compared. Returns exit code 1 if states differ, data is damaged, or the run is incomplete. */
 export async function scrubShards(call: Call, words: readonly string[], flags: ScrubFlags): Promise<number> {
   const { output, admin } = call;
   if (flags.release === true) return await release(call, words, flags);

@@ -509,10 +509,32 @@ export class HostClient {
     shardId: ShardId,
     index: Index,
     options?: ClientCallOptions,
-  ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string }> {
+  ): Promise<{
+    readonly replicaId: ReplicaId;
+    readonly state: string;
+    readonly hash: string;
+    readonly error?: string;
+  }> {
     const call = limitOf(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
-    return { replicaId: reply.replicaId ?? 0, state: reply.state ?? "", hash: reply.hash ?? "" };
+    const { error } = reply;
+    return {
+      replicaId: reply.replicaId ?? 0,
+      state: reply.state ?? "",
+      hash: reply.hash ?? "",
+      ...(error && { error }),
+    };
+  }
+
+  /** Has the host's replica read its data once for this mark, and returns how far that is. For scrubs. @internal */
+  async readDataAt(
+    shardId: ShardId,
+    index: Index,
+    options?: ClientCallOptions,
+  ): Promise<{ readonly replicaId: ReplicaId; readonly kind: string; readonly problem: string }> {
+    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index, readData: true }, call);
+    return { replicaId: reply.replicaId ?? 0, kind: reply.data ?? "", problem: reply.dataProblem ?? "" };
   }
 
   /** Measures the round trip time to the host, in milliseconds. */
