@@ -1,86 +1,137 @@
 /**
  * SQLite as an on-disk state machine, as in rqlite: each replica has a database file of its own, and runs the same
- * statements in the same order. A command or query is JSON: the name of a statement, and then its parameters.
+ * statements in the same order. A call is JSON (json.ts): the name of a command or query, and then its parameters.
  *
  * Clients send no SQL, because one `random()` or `datetime('now')` would make the replicas differ. A command that needs
- * a time or an id takes it as a parameter.
+ * a time or an id takes it as a parameter. Keep rowids far below 2^63, where SQLite begins to choose them at random.
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "drumline";
-import { type Database, type SqlValue, type Statement, sqlite } from "./sqlite.js";
+import { Connection } from "./connection.js";
+import { type Call, parseCall, toJson, WrongCall } from "./json.js";
+import { type Database, type Row, sqlite } from "./sqlite.js";
 
+/** One statement, or a list of statements that share their parameters and succeed or fail together. */
+type Statements = Readonly<Record<string, string | readonly string[]>>;
+
+/** Replicas replay old commands, so a release never changes or removes any of this, except for the queries. */
 export interface Schema {
-  /** Runs at each start, so it must say `IF NOT EXISTS`. */
+  /** Creates the database. A later table, index or trigger is the work of a command in `added`. */
   readonly tables: string;
-  /** Deterministic statements. Never change one: replicas replay old commands. Add one with a new name instead. */
-  readonly commands: Readonly<Record<string, string>>;
+  /** The commands of the first release. They must be deterministic. */
+  readonly commands: Statements;
+  /**
+   * The commands of later releases. Each is refused until the command `["enable", name]`. Send that when every host
+   * has the release. The query `["commands"]` lists the commands in the code of the replica that answers.
+   */
+  readonly added?: Statements;
   readonly queries: Readonly<Record<string, string>>;
 }
 
-/** The `value` of a refused command, whose `data` is the reason. Otherwise `value` counts the changed rows. */
+/**
+ * The `value` of a refused command, whose `data` is the reason. Otherwise `value` counts the changed rows, and `data`
+ * has the rows that the statements return, if there are any.
+ */
 export const REFUSED = -1;
 
 /** Result codes of SQLite that depend only on the statement and the data: ERROR, TOOBIG, CONSTRAINT, MISMATCH, RANGE. */
 const SAME_EVERYWHERE = [1, 18, 19, 20, 25];
 const SQLITE_FULL = 13;
-/** Far more would overflow the stack, and so stop every replica. */
-const PARAMETERS_MAX = 1_000;
-
-/** A command or query that names no statement, or has parameters that SQLite cannot take. */
-class WrongCall extends Error {}
 
 export class SqlMachine implements OnDiskStateMachine {
   readonly #schema: Schema;
+  readonly #commands: Statements;
   readonly #file: string;
-  #database: Database | undefined;
-  readonly #prepared = new Map<string, Statement>();
+  readonly #writer = new Connection();
+  /** Read-only, because a query that writes would change one replica alone. */
+  readonly #reader = new Connection();
 
   constructor(schema: Schema, directory: string) {
     this.#schema = schema;
+    this.#commands = { ...schema.commands, ...schema.added, enable: "INSERT OR IGNORE INTO enabled VALUES (?)" };
     this.#file = path.join(directory, "data.db");
   }
 
   async open(): Promise<number> {
     for (const left of ["saved", "received"]) await rm(`${this.#file}.${left}`, { force: true });
-    this.#database = new (sqlite().DatabaseSync)(this.#file);
+    const writer = this.#writer;
+    writer.open(this.#file, { readOnly: false });
     // Commits need no flush of their own: after a crash, Drumline's log has everything since the last `sync`.
-    this.#database.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; ${this.#schema.tables};
-      CREATE TABLE IF NOT EXISTS applied AS SELECT 0 AS entry`);
-    return Number(this.#statement("SELECT entry FROM applied").all()[0]?.["entry"]);
+    writer.database.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL");
+    if (writer.all("SELECT 1 FROM sqlite_schema WHERE name = 'enabled'").length === 0) {
+      writer.database.exec(`BEGIN; ${this.#schema.tables};
+        CREATE TABLE IF NOT EXISTS applied AS SELECT 0 AS entry;
+        CREATE TABLE enabled (name TEXT PRIMARY KEY) WITHOUT ROWID`);
+      for (const name of ["enable", ...Object.keys(this.#schema.commands)])
+        writer.all("INSERT INTO enabled VALUES (?)", name);
+      writer.all("COMMIT");
+    }
+    this.#reader.open(this.#file, { readOnly: true });
+    return Number(writer.all("SELECT entry FROM applied")[0]?.["entry"]);
   }
 
-  /** Rows and index change in one transaction, so a crash keeps either both or neither. */
   update(entries: readonly SmEntry[]): readonly Result[] {
     try {
-      this.#statement("BEGIN").run();
-      const results = entries.map(({ cmd }) => this.#run(cmd));
-      for (const { index } of entries.slice(-1)) this.#statement("UPDATE applied SET entry = ?").run(index);
-      this.#statement("COMMIT").run();
-      return results;
+      return entries.map((entry) => this.#apply(entry));
     } catch (error) {
       // Drumline closes the machine, which rolls back. After ENOSPC it opens a new one until there is space.
       throw codeOf(error) === SQLITE_FULL ? Object.assign(Object(error), { code: "ENOSPC" }) : error;
     }
   }
 
-  /** A statement that fails undoes only itself. An error of this replica's disk must not become a result. */
-  #run(cmd: Uint8Array): Result {
+  /**
+   * Rows and index change in one transaction, so a crash keeps either both or neither. Each command has its own, because
+   * a deferred constraint fails only at COMMIT, and a trigger may roll back the whole transaction.
+   */
+  #apply({ index, cmd }: SmEntry): Result {
+    const writer = this.#writer;
+    // This also resets `last_insert_rowid()` and `changes()`, which would differ on a replica that has restarted.
+    const storeIndex = (): Row[] => writer.all("REPLACE INTO applied (rowid, entry) VALUES (1, ?)", BigInt(index));
     try {
-      const [sql, parameters] = parseCall(cmd, this.#schema.commands);
-      return { value: this.#statement(sql).run(...parameters).changes };
+      writer.all("BEGIN");
+      storeIndex();
+      const result = this.#run(parseCall(cmd));
+      writer.all("COMMIT");
+      return result;
     } catch (error) {
+      // An error of this replica's disk must not become a result.
       if (!(error instanceof WrongCall) && !SAME_EVERYWHERE.includes(codeOf(error))) throw error;
+      if (writer.database.isTransaction) writer.all("ROLLBACK");
+      storeIndex();
       return { value: REFUSED, data: Buffer.from(Object(error).message) };
     }
   }
 
+  #run(call: Call): Result {
+    const writer = this.#writer;
+    // The database decides which commands exist, so old and new code refuse the same calls, in the same words.
+    const isEnabled = writer.all("SELECT 1 FROM enabled WHERE name = ?", call.name).length > 0;
+    const statements = isEnabled ? statementsOf(call, this.#commands) : undefined;
+    if (statements === undefined) throw new WrongCall("no command of this name is enabled");
+    const count = (): Row => writer.all("SELECT changes() AS last, total_changes() AS total")[0] ?? {};
+    let value = 0;
+    const rows = statements.flatMap((sql) => {
+      const before = count();
+      const returned = writer.call(sql, call);
+      const after = count();
+      // After a statement that cannot change rows, `changes()` is still that of the one before.
+      if (after["total"] !== before["total"]) value += Number(after["last"]);
+      return returned;
+    });
+    return rows.length === 0 ? { value } : { value, data: Buffer.from(toJson(rows)) };
+  }
+
   /** Answers with the rows as JSON. */
   lookup(query: unknown): string {
-    const [sql, parameters] = parseCall(query, this.#schema.queries);
-    return JSON.stringify(this.#statement(sql).all(...parameters));
+    const call = parseCall(query);
+    if (call.name === "commands") return toJson(Object.keys(this.#commands));
+    const { queries } = this.#schema;
+    const [sql] = statementsOf(call, queries) ?? [];
+    if (sql === undefined) throw new WrongCall(`a query must begin with one of ${Object.keys(queries).join(", ")}`);
+    return toJson(this.#reader.call(sql, call));
   }
 
   /** SQLite flushes the main file by itself when it moves commits there. */
@@ -89,7 +140,7 @@ export class SqlMachine implements OnDiskStateMachine {
     await flush(path.dirname(this.#file));
   }
 
-  /** A second connection keeps seeing this moment while its transaction is open. The first read begins that. */
+  /** A further connection keeps seeing this moment while its transaction is open. The first read begins that. */
   prepareSnapshot(): Database {
     const reader = new (sqlite().DatabaseSync)(this.#file, { readOnly: true });
     reader.exec("BEGIN; SELECT entry FROM applied");
@@ -122,45 +173,30 @@ export class SqlMachine implements OnDiskStateMachine {
   }
 
   close(): void {
-    this.#prepared.clear();
-    this.#database?.close();
-    this.#database = undefined;
+    this.#reader.close();
+    this.#writer.close();
   }
 
   /** It reads all rows. A large database needs a hash that `update` keeps up to date. */
   getHash(): string {
     const hash = createHash("sha256");
     const tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name != 'applied' ORDER BY name";
-    for (const { name } of this.#statement(tables).all()) {
+    for (const { name } of this.#reader.all(tables)) {
       hash.update(`${name}`);
-      for (const row of this.#statement(`SELECT * FROM "${name}" NOT INDEXED`).iterate())
-        hash.update(JSON.stringify(row));
+      const rows = this.#reader.prepare(`SELECT * FROM "${String(name).replaceAll('"', '""')}" NOT INDEXED`);
+      for (const row of rows.iterate()) hash.update(toJson(row));
     }
     return hash.digest("hex");
   }
-
-  #statement(sql: string): Statement {
-    const statement = this.#prepared.get(sql) ?? this.#database?.prepare(sql);
-    if (statement === undefined) throw new Error("the database is not open");
-    this.#prepared.set(sql, statement);
-    return statement;
-  }
 }
 
-/** Returns the SQL and its parameters. Throws WrongCall. */
-function parseCall(call: unknown, statements: Schema["commands"]): [string, SqlValue[]] {
-  let parts: unknown;
-  try {
-    parts = JSON.parse(call instanceof Uint8Array ? Buffer.from(call).toString() : String(call));
-  } catch {
-    throw new WrongCall("a call must be JSON");
-  }
-  const [name, ...parameters] = Array.isArray(parts) ? parts : [];
-  const sql = typeof name === "string" && Object.hasOwn(statements, name) ? statements[name] : undefined;
-  if (sql === undefined) throw new WrongCall(`a call must begin with one of ${Object.keys(statements).join(", ")}`);
-  const isValue = (one: unknown): boolean => one === null || typeof one === "string" || typeof one === "number";
-  if (parameters.length <= PARAMETERS_MAX && parameters.every(isValue)) return [sql, parameters];
-  throw new WrongCall(`parameters must be at most ${PARAMETERS_MAX} strings, numbers or nulls`);
+/** Undefined if the name is unknown. Throws WrongCall for a misspelt parameter, which would leave a NULL. */
+function statementsOf({ name, named }: Call, all: Statements): readonly string[] | undefined {
+  if (!Object.hasOwn(all, name)) return undefined;
+  const statements = [all[name] ?? []].flat();
+  const used: readonly string[] = statements.join(" ").match(/:\w+/g) ?? [];
+  if (Object.keys(named).every((key) => used.includes(key))) return statements;
+  throw new WrongCall(`the named parameters of ${name} are: ${[...new Set(used)].join(", ") || "none"}`);
 }
 
 /** The primary result code of an error of SQLite. */

@@ -1,5 +1,5 @@
 /**
- * Replicated SQLite under masters. The example writes rows, kills the host of the leader, shows how the masters replace
+ * Replicated SQLite under masters. The example writes rows, enables a new command, kills the host of the leader, shows how the masters replace
  * its replica, and queries the new one. `npm run example sql`
  */
 import { setTimeout } from "node:timers/promises";
@@ -8,7 +8,7 @@ import { MasterClient, ShardClient, ShardRegistry } from "drumline/client";
 import { textOf } from "../cluster.js";
 import { openDeployment } from "../deployment.js";
 import { REFUSED } from "./machine.js";
-import { hasSqlite, NEEDS_NODE, type SqlValue } from "./sqlite.js";
+import { hasSqlite, NEEDS_NODE } from "./sqlite.js";
 
 if (!hasSqlite) {
   console.error(NEEDS_NODE);
@@ -28,13 +28,22 @@ try {
 
   // Within a session a statement runs once, even if its host dies before it can respond.
   const session = await client.withSession(shardId, PATIENT);
-  const run = async (name: string, ...parameters: SqlValue[]): Promise<string> => {
+  const run = async (name: string, ...parameters: unknown[]): Promise<string> => {
     const { value, data } = await session.propose(JSON.stringify([name, ...parameters]), PATIENT);
-    return value === REFUSED ? `refused (${textOf(data)})` : `${value} row changed`;
+    return value === REFUSED ? `refused (${textOf(data)})` : `${value} ${value === 1 ? "row" : "rows"} changed`;
   };
   for (let id = 1; id <= BOOKS; id++) await run("addBook", id, id % 3 === 0 ? "poetry" : "novels", 1);
   const before = registry.addressesOf(shardId);
   console.log(`${BOOKS} books are in the SQLite files of ${before.length} hosts`);
+
+  // A command of a later release is enabled once every host has its code.
+  console.log(`move a copy: ${await run("moveCopy", { from: 1, to: 2 })}`);
+  for (const address of before) {
+    const known = await client.host(address).read(shardId, '["commands"]', PATIENT);
+    if (!JSON.parse(textOf(known ?? new Uint8Array())).includes("moveCopy")) throw new Error(`${address} still has the old release`);
+  }
+  await run("enable", "moveCopy");
+  console.log(`move it after "enable": ${await run("moveCopy", { from: 1, to: 2 })}`);
 
   // After many writes this happens by itself. Without the log, a new replica needs a copy of the database.
   for (const address of before) await client.host(address).requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);

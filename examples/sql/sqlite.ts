@@ -1,14 +1,19 @@
 /** Loads `node:sqlite`, and declares the parts of it that this example uses, because the types of Node 20 lack them. */
 
-export type SqlValue = string | number | null;
+export type SqlValue = string | number | bigint | Uint8Array | null;
+export type Row = Readonly<Record<string, SqlValue>>;
 
 export interface Statement {
-  run(...parameters: SqlValue[]): { readonly changes: number };
-  all(...parameters: SqlValue[]): Record<string, SqlValue>[];
-  iterate(): Iterable<Record<string, SqlValue>>;
+  readonly sourceSQL: string;
+  all(named: Row, ...values: SqlValue[]): Row[];
+  iterate(): Iterable<Row>;
+  setReadBigInts(enabled: boolean): void;
+  setAllowBareNamedParameters(enabled: boolean): void;
+  setAllowUnknownNamedParameters(enabled: boolean): void;
 }
 
 export interface Database {
+  readonly isTransaction: boolean;
   exec(sql: string): void;
   prepare(sql: string): Statement;
   close(): void;

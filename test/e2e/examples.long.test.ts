@@ -21,6 +21,8 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
   sql: [
     /^300 books are in the SQLite files of 3 hosts$/,
+    /^move a copy: refused \(no command of this name is enabled\)$/,
+    /^move it after "enable": 2 rows changed$/,
     / s: lend book 7: 1 row changed$/,
     / s: lend it again: refused \(CHECK constraint failed/,
     / s: host\.down: /,
