@@ -8,10 +8,11 @@ import type { CallsReplySent } from "../../wire/index.js";
 import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
 import { Liveness } from "./liveness.js";
+import type { Question } from "./open-calls.js";
 
-const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000 };
+const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
 
-function openLink(t: TestContext, { greets = true, answersPings = true } = {}) {
+function openLink(t: TestContext, { greets = true, answersPings = true, accepts = false } = {}) {
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
@@ -25,12 +26,20 @@ function openLink(t: TestContext, { greets = true, answersPings = true } = {}) {
   const liveness = new Liveness(
     async () => answersPings,
     () => false,
+    undefined,
+    async () => accepts,
   );
   const connection = { address: "host", liveness, openCalls, ready: async () => {}, silence() {} };
   const link = new HostLink(connection as unknown as Connection);
   return {
     streams,
     propose: (timeoutMs: number) => link.ask(1, { propose: { shardId: 1 } }, { timeoutMs }).catch((error) => error),
+    /** One attempt of 2 s of a call that has `callMs`. Resolves to the time at which it ended, and how. */
+    attempt: (question: Question, callMs: number) =>
+      link.ask(1, question, { timeoutMs: 2_000, endMs: nowMs + callMs }).then(
+        () => `answer at ${nowMs}`,
+        () => `timeout at ${nowMs}`,
+      ),
     async pass(ms: number): Promise<void> {
       for (const endMs = nowMs + ms; nowMs < endMs; ) {
         await nextTurn();
@@ -78,3 +87,31 @@ test("the stream of a silent host is kept, because a late answer shows that the 
   await pass(50);
   assert.equal((await first).isAnswered, true);
 });
+
+test("a blocked host keeps a read, but no proposal, and no call that came after the block", async (t) => {
+  const { streams, attempt, pass } = openLink(t, { answersPings: false, accepts: true });
+  const ends = [attempt({ read: {} }, 10_000), attempt({ objectCall: {} }, 10_000), attempt({ propose: {} }, 10_000)];
+  await pass(1_500);
+  ends.push(attempt({ read: {} }, 60_000));
+  await pass(6_500);
+  streams[0]?.push({ ...GREETING, answers: [{ id: 1, read: {} }] });
+  await pass(2_000);
+  assert.deepEqual(await Promise.all(ends), [
+    "answer at 8000",
+    "timeout at 9000",
+    "timeout at 2000",
+    "timeout at 3500",
+  ]);
+});
+
+for (const [what, accepts, expected] of [
+  ["a frozen process", true, "timeout at 12000"],
+  ["a machine that is gone", false, "timeout at 2000"],
+] as const) {
+  test(`a patient read on ${what} ends with a ${expected} ms`, async (t) => {
+    const { attempt, pass } = openLink(t, { answersPings: false, accepts });
+    const end = attempt({ read: {} }, 60_000);
+    await pass(13_000);
+    assert.equal(await end, expected);
+  });
+}

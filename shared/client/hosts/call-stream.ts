@@ -367,6 +367,7 @@ export class CallStream {
       if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
       if (call.isSettled || call.askedMs + call.limitMs > nowMs) return;
       if (nowMs < call.endMs && this.#connection.liveness.isMoving(call.limitMs)) return;
+      if (runsOnOneHost(call) && this.#connection.liveness.mayBeRunning(call.askedMs, call.endMs)) return;
       this.#owesReply = true;
       call.reject(new SilenceError(call));
     };
@@ -408,6 +409,11 @@ export class CallStream {
     this.#isEnded = true;
     this.#rejectWaiting(notSent("the host does not answer on its call stream"));
   }
+}
+
+/** True for reads and calls of objects. Every replica applies a proposal, so repeating one blocks no further host. */
+function runsOnOneHost(call: Call): boolean {
+  return isPacked(call) || Boolean(call.content.read ?? call.content.objectCall);
 }
 
 /** The calls that are not answered yet. */

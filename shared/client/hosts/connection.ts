@@ -1,6 +1,8 @@
 /** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
 import type { Metadata } from "@grpc/grpc-js";
+import { acceptsConnection } from "../../access/accepts-connection.js";
 import { type Access, GrpcClient, type OwnHost } from "../../access/index.js";
+import { parseHostPort } from "../../codec/host-port.js";
 import { isOpError, OpError } from "../../errors.js";
 import { CALLS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
@@ -33,7 +35,12 @@ export class Connection {
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
     this.client = new GrpcClient(address, access);
-    this.liveness = new Liveness(() => this.#ping(), this.client.watchLine(), onSilent);
+    this.liveness = new Liveness(
+      () => this.#ping(),
+      this.client.watchLine(),
+      onSilent,
+      onSilent && (() => this.#acceptsConnection()),
+    );
     this.leavesSilent = onSilent !== undefined;
     this.#ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   }
@@ -80,6 +87,13 @@ export class Connection {
     // An orderly end waits for the host.
     if (this.liveness.isSilent()) this.client.destroy();
     else this.client.close();
+  }
+
+  async #acceptsConnection(): Promise<boolean> {
+    const target = parseHostPort(this.address);
+    // The connection to a Unix socket ends with its process.
+    if (target === undefined || !this.isConnected) return this.isConnected;
+    return await acceptsConnection(target, CONNECT_MS);
   }
 
   /** A refusal is an answer, too. */

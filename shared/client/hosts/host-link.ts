@@ -130,20 +130,25 @@ export class HostLink {
     await connection.ready(limit.timeoutMs);
     const metadata = this.#metadata.clone();
     const send = (given: CallLimit) => callUnary(connection.client, method, request, { ...given, metadata });
-    const answer = limit.endMs === undefined ? send(limit) : this.#whileMoving(limit, send);
+    const isRead = method.path === NODE_HOST_SERVICE.read.path;
+    const answer = limit.endMs === undefined ? send(limit) : this.#whileMoving(limit, send, isRead);
     const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
     connection.liveness.onHeard();
     return reply;
   }
 
   /** A deadline of gRPC cannot be moved. So it is that of the whole call, and the attempt is canceled at its own limit. */
-  async #whileMoving<Reply>(limit: CallLimit, send: (limit: CallLimit) => Promise<Reply>): Promise<Reply> {
+  async #whileMoving<Reply>(
+    limit: CallLimit,
+    send: (limit: CallLimit) => Promise<Reply>,
+    isQuery: boolean,
+  ): Promise<Reply> {
     const late = new AbortController();
     const abort = (): void => late.abort();
     const { signal, endMs = 0 } = limit;
     if (signal?.aborted === true) abort();
     signal?.addEventListener("abort", abort);
-    const clear = this.#atLimit(limit, abort);
+    const clear = this.#atLimit(limit, abort, isQuery);
     try {
       return await send({ timeoutMs: Math.max(limit.timeoutMs, endMs - performance.now()), signal: late.signal });
     } catch (error) {
@@ -155,9 +160,12 @@ export class HostLink {
   }
 
   /** Calls `onLate` when the limit has passed (see `CallLimit.endMs`). Returns the function that prevents it. */
-  #atLimit({ timeoutMs, endMs = 0 }: CallLimit, onLate: () => void): () => void {
+  #atLimit({ timeoutMs, endMs = 0 }: CallLimit, onLate: () => void, isQuery = false): () => void {
+    const { liveness } = this.connection;
+    const sinceMs = performance.now();
     const look = (): void => {
-      if (performance.now() < endMs && this.connection.liveness.isMoving(timeoutMs)) timer = setTimeout(look, LOOK_MS);
+      const isMoving = performance.now() < endMs && liveness.isMoving(timeoutMs);
+      if (isMoving || (isQuery && liveness.mayBeRunning(sinceMs, endMs))) timer = setTimeout(look, LOOK_MS);
       else onLate();
     };
     let timer = setTimeout(look, Math.min(timeoutMs, TIMER_MS_MAX));
@@ -193,9 +201,9 @@ export class HostLink {
     signal?.addEventListener("abort", leave, { once: true });
     if (signal?.aborted === true) leave();
     const replies = new Newest<Reply>();
-    const clearLimit = this.#atLimit(limit, () => {
+    const giveUp = (): void =>
       replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
-    });
+    const clearLimit = this.#atLimit(limit, giveUp, true);
     let isAnswered = false;
     const release = connection.liveness.add({
       isWaiting: () => leavesSilent && !stop.signal.aborted,

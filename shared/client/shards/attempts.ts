@@ -11,9 +11,10 @@ import { backoffMs } from "../../codec/backoff.js";
 import { hasReason, isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
-import { BacklogError, OldHostError } from "../hosts/call-stream.js";
+import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-order.js";
+import { LAST_CHANCE_MS } from "../hosts/liveness.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
 
@@ -317,6 +318,8 @@ export class Attempts<T> implements Settler<T> {
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
     const { share = 1, firstMs = leftMs } = this.#attempt;
+    // The call may be what has silenced the last host. Sharing its last moments would only block a third one.
+    if (leftMs <= LAST_CHANCE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(this.#limitMs(leftMs), i === hosts.length - 1 ? leftMs : sharedMs));
   }

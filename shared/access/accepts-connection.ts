@@ -1,0 +1,16 @@
+/** Tells a blocked process from a lost one: its kernel accepts connections, unless it has ended or is cut off. */
+import { connect } from "node:net";
+import type { HostPort } from "../codec/host-port.js";
+
+/** Opens a TCP connection, and closes it without sending anything. Never rejects. */
+export function acceptsConnection({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ host, port, timeout: timeoutMs }).unref();
+    const end = (isAccepted: boolean): void => {
+      socket.destroy();
+      resolve(isAccepted);
+    };
+    socket.on("connect", () => end(true));
+    for (const failure of ["error", "timeout"]) socket.on(failure, () => end(false));
+  });
+}
