@@ -40,7 +40,8 @@ try {
   console.log(`move a copy: ${await run("moveCopy", { from: 1, to: 2 })}`);
   for (const address of before) {
     const known = await client.host(address).read(shardId, '["commands"]', PATIENT);
-    if (!JSON.parse(textOf(known ?? new Uint8Array())).includes("moveCopy")) throw new Error(`${address} still has the old release`);
+    if (!JSON.parse(textOf(known ?? new Uint8Array())).includes("moveCopy"))
+      throw new Error(`${address} still has the old release`);
   }
   await run("enable", "moveCopy");
   console.log(`move it after "enable": ${await run("moveCopy", { from: 1, to: 2 })}`);
