@@ -1,5 +1,6 @@
 /** The background check of a host, on real files. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
@@ -7,6 +8,21 @@ import { eventually } from "../../test/kit/wait.js";
 import { kvDiskApp } from "../apps/kv-disk/kv-disk.js";
 
 const OFTEN = { dataCheckIntervalMs: 1_000 };
+
+test("a damaged snapshot is saved again, and the replica starts from it", async (t) => {
+  const hosts = await Hosts.open(t, 1, OFTEN);
+  await hosts.startKv(1);
+  await hosts.put(0, "key", "a cold value");
+  await hosts.host(0).syncRequestSnapshot(SHARD, { compactionOverhead: 0 });
+  const [file = ""] = filesBelow(hosts.dataDir(0), /snapshot\.dls$/);
+  assert.equal(flipBitIn(file, "a cold value"), 1);
+  await eventually("the snapshot is whole", () => readFileSync(file).includes("a cold value"));
+  assert.match(hosts.host(0).writeHealthMetrics(), /^drumline_snapshots_damaged_total [1-9]/m);
+  await hosts.host(0).close();
+  await hosts.openHost(0);
+  await hosts.startKv(1);
+  assert.equal(await hosts.get(0, "key"), "a cold value");
+});
 
 test("the only replica of a shard reports its damage, and serves what it can read", async (t) => {
   const hosts = await Hosts.open(t, 1, OFTEN);

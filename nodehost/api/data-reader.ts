@@ -121,7 +121,8 @@ export class DataReader {
       if (meta !== snapshotter.newest) return undefined;
       if (!isDamage(error)) throw error;
       this.#damagedSnapshots.add(1);
-      return { kind: "damaged", problem: detailOf(error) };
+      snapshotter.replace(meta, errorText(error));
+      return { kind: "damaged", problem: `${detailOf(error)}; the snapshot is saved again` };
     }
   }
 }

@@ -38,6 +38,7 @@ import type {
 } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { Calls, completed } from "./calls.js";
+import type { DataVerdict } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { type ExportPart, exporterOf, type PinnedState, pinState, streamExport } from "./exporter.js";
 import { Health } from "./health.js";
@@ -672,6 +673,11 @@ export abstract class HostCalls {
    */
   stateAt(shardId: ShardId, index: Index): StateAt {
     return this.calls.running(shardId).rsm.stateAt(index);
+  }
+
+  /** Reads the data of the local replica once for this mark, and returns how far that is. For scrubs. @internal */
+  readDataAt(shardId: ShardId, index: Index): DataVerdict {
+    return this.parts.reader.poll(this.calls.found(shardId), index);
   }
 
   /** Current statistics of the local replica. */

@@ -271,9 +271,10 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
     async markState({ shardId, timeoutMs }, { signal }) {
       return { index: await host.markState(shardId, callOptions(timeoutMs, { signal })) };
     },
-    async getStateHash({ shardId, index }) {
+    async getStateHash({ shardId, index, readData }) {
       const { replicaId } = host.getShardInfo(shardId, { skipStateHash: true });
-      return { replicaId, ...host.stateAt(shardId, index) };
+      const data = readData ? host.readDataAt(shardId, index) : undefined;
+      return { replicaId, ...host.stateAt(shardId, index), data: data?.kind ?? "", dataProblem: data?.problem ?? "" };
     },
     async requestSnapshot(request, { signal }) {
       const { shardId, compactionOverhead, timeoutMs, exportPath } = request;

@@ -218,7 +218,7 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .action((id: string, flags: HoldFlags) => run((call) => holdShard(call, id, flags))());
   explained(shard.command("scrub [shard...]"))
     .description(
-      "compare the states of all replicas, of all shards if none is named; a minority that differs is replaced",
+      "compare the states of all replicas and read their data against its checksums, of all shards if none is named; a minority that differs and a damaged replica are replaced",
     )
     .option("--release", "let diverged replicas of these shards run again")
     .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());

@@ -203,7 +203,7 @@ export class Snapshotter {
   }
 
   /** The file of the newest snapshot is damaged. Saves it again from the state machine, which still has the state. */
-  #replace(meta: SnapshotMeta, why: string): void {
+  replace(meta: SnapshotMeta, why: string): void {
     const { shardId, replicaId } = this.#replica;
     if (meta !== this.#newest) return;
     const about = { shardId, replicaId, index: meta.index, error: why };
@@ -357,7 +357,7 @@ export class Snapshotter {
   }
 
   get #sender(): SnapshotOutbox {
-    const damaged = (meta: SnapshotMeta, why: string): void => this.#replace(meta, why);
+    const damaged = (meta: SnapshotMeta, why: string): void => this.replace(meta, why);
     this.#outbox ??= new SnapshotOutbox(this.#replica, this.#ports, { signal: this.#signal, damaged });
     return this.#outbox;
   }

@@ -265,7 +265,7 @@ export interface DetailedStatus extends MastersStatus {
   readonly featureLevelNotes: readonly string[];
   /** Progress of the last comparison of states. */
   readonly scrub: string;
-  /** Lines that name the replicas that run, but are stalled, slow or stuck. At most ten are named. */
+  /** Lines that name the replicas that run, but are stalled, slow, stuck or damaged. At most ten are named. */
   readonly stalledReplicas?: readonly string[];
   /** Lines about heaps that are nearly full, or have no room for a repair. */
   readonly heapNotes?: readonly string[];
@@ -360,7 +360,7 @@ export interface ScrubResult {
   /** False if the comparison was broken off. */
   readonly whole: boolean;
   readonly findings: readonly (ShardReason & {
-    /** "unchecked", "diverged" (a minority differs) or "poisoned" (there is no majority). */
+    /** "unchecked", "diverged" (a minority differs), "poisoned" (there is no majority) or "damaged" (a wrong checksum). */
     readonly verdict: string;
     /** Log index of the comparison, and the replicas that differ from the majority. */
     readonly index: number;
