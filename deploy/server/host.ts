@@ -22,7 +22,7 @@ export interface HostParts {
 
 /** Resolves when the host is open and takes calls of objects. */
 export async function openHost(settings: HostSettings, parts: HostParts): Promise<NodeHost> {
-  const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0 } = settings;
+  const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0, dataCheckInterval } = settings;
   const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);
   const host = await NodeHost.open({
     ...parts.options,
@@ -31,6 +31,7 @@ export async function openHost(settings: HostSettings, parts: HostParts): Promis
     rttMs,
     labels,
     sessionTimeoutMs: sessionTimeout,
+    ...(dataCheckInterval === undefined ? {} : { dataCheckIntervalMs: dataCheckInterval }),
     ...(walDir === undefined ? {} : { walDir }),
     ...(hostId === undefined ? {} : { hostId }),
     ...(region === undefined ? {} : { region }),

@@ -46,6 +46,8 @@ export interface OpenSettings {
   readonly backupSchedule?: string | undefined;
   /** Number of backups to keep. Default 7. */
   readonly backupKeep?: number | undefined;
+  /** Time between two background checks of the stored data against its checksums, or "off". Default "7d". */
+  readonly dataCheckInterval?: string | undefined;
 }
 
 /** What `open` runs, and where it keeps the data. */
@@ -99,6 +101,7 @@ const SETTINGS: Names<OpenSettings> = {
   objectsShowKeys: true,
   objectsEffects: true,
   objectsEffectsEach: true,
+  dataCheckInterval: true,
   ...{
     tlsDir: true,
     tokenFile: true,

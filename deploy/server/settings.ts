@@ -31,6 +31,7 @@ export const SINGLE_KEYS = [
   ] as const),
   ...(["downAfter", "rttMs", "electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const),
   ...(["labels", "region", "sessionTimeout", "backupDir", "backupSchedule", "backupKeep", "scrubSchedule"] as const),
+  "dataCheckInterval",
 ] as const;
 
 type All = Omit<MasterConfig, "deploymentId"> & NodeHostConfig;

@@ -231,6 +231,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     dataDir: servePaths(settings.data).master,
     timing: deriveTiming(settings.downAfter),
     rttMs: settings.rttMs,
+    dataCheckIntervalMs: settings.dataCheckInterval,
     onFatal: options.onFatal,
     mutualTls: security?.mutualTls,
     // The metrics of shard 0 have the same names as those of the host.

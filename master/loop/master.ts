@@ -81,6 +81,8 @@ export interface MasterOptions {
   readonly move?: Move | undefined;
   readonly timing: DetectTiming;
   readonly rttMs?: number;
+  /** As for a NodeHost: the time between two checks of the snapshot of shard 0. */
+  readonly dataCheckIntervalMs?: number | undefined;
   /** Listen address, if it differs from `raftAddress`. */
   readonly listenAddress?: string;
   /** Certificates for the Raft port and for connections to hosts. Default: no encryption. */
@@ -154,6 +156,7 @@ export class Master {
       onApplied: () => late.loop?.poke(),
       assumeNew: options.assumeNew,
       ...(rttMs === undefined ? {} : { rttMs }),
+      ...(options.dataCheckIntervalMs === undefined ? {} : { dataCheckIntervalMs: options.dataCheckIntervalMs }),
       ...(listenAddress === undefined ? {} : { listenAddress }),
       ...(options.mutualTls === undefined ? {} : { mutualTls: options.mutualTls }),
       ...(logger === undefined ? {} : { logger }),

@@ -12,6 +12,7 @@ import {
   countOrAuto,
   cronExpression,
   duration,
+  durationOrOff,
   hostName,
   hostNameList,
   integer,
@@ -99,6 +100,9 @@ const common = {
   compactionOverhead: integer(0, 2 ** 40)
     .default(1_000)
     .describe("entries kept behind a snapshot for slow followers"),
+  dataCheckInterval: durationOrOff(LIMITS.dataCheckIntervalMsMin, 365 * 86_400_000)
+    .prefault("7d")
+    .describe("time between two background checks of the stored data against its checksums; `off` = no check"),
   shutdownTimeout: duration(0, 3_600_000)
     .prefault("15s")
     .describe("time allowed for a graceful shutdown after SIGTERM"),

@@ -31,14 +31,24 @@ const trimmed = (value: unknown): unknown => (typeof value === "string" ? value.
 
 /** A duration within limits, in milliseconds. */
 export function duration(minMs: number, maxMs: number) {
+  return form(durationReader(minMs, maxMs, ""));
+}
+
+/** A duration, or `off`, which gives 0. */
+export function durationOrOff(minMs: number, maxMs: number) {
+  const read = durationReader(minMs, maxMs, ", or off");
+  return form((value) => (value === "off" ? 0 : read(value)));
+}
+
+function durationReader(minMs: number, maxMs: number, orElse: string): (value: unknown) => number | Refused {
   const fits = (ms: number | undefined): ms is number => ms !== undefined && ms >= minMs && ms <= maxMs;
   const examples = ["500ms", "5s", "5m", "5h"].filter((example) => fits(parseDuration(example))).slice(0, 2);
   const range = `from ${durationText(minMs)} to ${durationText(maxMs)}`;
-  const expected = `expected a duration ${range}, such as ${examples.join(" or ")}`;
-  return form((value) => {
+  const expected = `expected a duration ${range}, such as ${examples.join(" or ")}${orElse}`;
+  return (value) => {
     const ms = typeof value === "string" ? parseDuration(value) : undefined;
     return fits(ms) ? ms : new Refused(expected);
-  });
+  };
 }
 
 /** An integer in digits. Also accepts 7500.0 from spreadsheets, but not 7.5E+3, which may have been rounded. */
