@@ -70,4 +70,9 @@ test("the status has the days left of each master, each host and the CA, and ref
     const notes = (await admin.detailed.status()).accessNotes?.join("\n") ?? "";
     return /^master 1: the previous tokens stay in force.*m1.tokens has mode 644.*\nmaster 2: .*m2.tokens/.test(notes);
   });
+  writeFileSync(tls.certFile, "");
+  await eventually("the status names the certificate of the host", async () => {
+    const { accessNotes = [] } = await admin.detailed.status();
+    return accessNotes.some((note) => note.startsWith(`host ${host.hostId}: the previous certificates stay in force`));
+  });
 });

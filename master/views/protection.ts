@@ -34,6 +34,7 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
   const holders = hosts.map(({ hostId }) => ({
     holder: `host ${hostId}`,
     expiry: view?.image.report(hostId)?.certificate,
+    warnings: view?.image.report(hostId)?.accessWarnings,
   }));
   const all = [...masters, ...holders];
   return { backup, accessNotes: accessNotes(all), ...(own && { certificates: certificateStatus(all, nowMs) }) };

@@ -3,7 +3,7 @@
  * restarts every replica whose data and app are on this host, which needs no master.
  */
 
-import { Guard } from "../../shared/access/index.js";
+import { Guard, portWarning } from "../../shared/access/index.js";
 import { withPortOf } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
@@ -96,9 +96,10 @@ export async function startServices(context: ServicesContext): Promise<Services>
     undo.push(async () => expiry?.close());
     let apiAddress = "";
     let service: GrpcService | undefined;
+    let guard: Guard | undefined;
     if (options.apiAddress !== undefined) {
       const { mutualTls, tokenFile } = options;
-      const guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
+      guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
       undo.push(async () => guard?.close());
       const info = (): Promise<NodeHostInfo> =>
         hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
@@ -110,7 +111,9 @@ export async function startServices(context: ServicesContext): Promise<Services>
     const { master } = options;
     const reporter: Reporter = { agent: undefined };
     if (master !== undefined) {
-      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry };
+      const warnings = (): string[] =>
+        [expiry?.refusal, service && portWarning(service.address, guard)].filter((warning) => warning !== undefined);
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
     }
     return { apiAddress, serveLocal: service?.serveLocal, startFailures, report: () => reporter.agent?.poke(), close };
@@ -246,6 +249,8 @@ interface AgentContext {
   readonly loads: ShardLoads;
   readonly disk: FullestDisk;
   readonly expiry: ExpiryWatch | undefined;
+  /** For `accessWarnings` of the reports. */
+  readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;
 }
 
@@ -306,11 +311,13 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       const clock = { clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs };
       const keyspaces = host.objects?.reports?.() ?? [];
       const certificate = rest.expiry && { certificate: rest.expiry.current };
+      const accessWarnings = rest.warnings();
       return {
         ...report,
         clusterInfo: lags.measure(report.clusterInfo, env.now(), 2 * pace.reportIntervalMs),
         ...clock,
         ...certificate,
+        ...(accessWarnings.length > 0 && { accessWarnings }),
         contacts: contacts.look(),
         ...(keyspaces.length > 0 && { keyspaces }),
       };

@@ -240,6 +240,8 @@ export interface NodeHostInfo {
   readonly keyspaces?: readonly KeyspaceReport[];
   /** Absent without certificates, and before version 0.4. */
   readonly certificate?: CertificateExpiry;
+  /** Refused changes of certificate or token files, and ports that are open without certificates. Absent if none. */
+  readonly accessWarnings?: readonly string[];
 }
 
 /** When the certificate of a process expires, and the first of the CAs above it, in milliseconds since 1970. */

@@ -105,6 +105,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     uptimeMs: info.uptimeMs ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
     keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
+    accessWarnings: (info.accessWarnings ?? []).map((warning) => cut(warning)),
     ...(info.certificate && {
       certificateExpiresAtMs: info.certificate.expiresAtMs,
       caExpiresAtMs: info.certificate.caExpiresAtMs,
@@ -156,6 +157,9 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     load: loadFromWire(m.load ?? {}),
     ...(m.keyspaces.length > 0 && {
       keyspaces: list(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
+    }),
+    ...(m.accessWarnings.length > 0 && {
+      accessWarnings: list(m.accessWarnings, LIMITS.wireListMax, "warnings").map((warning) => text(warning, "warning")),
     }),
     ...(m.certificateExpiresAtMs > 0 && {
       certificate: {
