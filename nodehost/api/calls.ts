@@ -5,6 +5,7 @@
 
 import { type BytesInput, inputBytes, inputList } from "../../shared/codec/input-bytes.js";
 import type { Env } from "../../shared/env/env.js";
+import { SLOW_RUN_MS } from "../../shared/env/slow-calls.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
@@ -184,7 +185,23 @@ export class Calls {
     if (state.kind !== "readIndex" || state.outcome?.code !== "completed") {
       throw new OpError("DL_ERR_INVALID_OPERATION", "readLocalNode needs a completed readIndex");
     }
-    return this.running(state.shardId).rsm.lookup(query);
+    return this.lookup(state.shardId, query);
+  }
+
+  /** Queries the state machine as it is. */
+  lookup(shardId: ShardId, query: unknown): unknown {
+    const { rsm } = this.running(shardId);
+    // The object layer asks with functions, and times its queries itself.
+    if (typeof query === "function") return rsm.lookup(query);
+    const startMs = this.#env.now();
+    try {
+      return rsm.lookup(query);
+    } finally {
+      const endMs = this.#env.now();
+      const runMs = endMs - startMs;
+      if (runMs >= SLOW_RUN_MS)
+        this.#engine.slowCalls.log({ shardId, method: "lookup", runMs: Math.round(runMs) }, endMs);
+    }
   }
 
   snapshot(shardId: ShardId, snapshot: SnapshotOptions, options?: CallOptions): RequestState {

@@ -535,7 +535,7 @@ export abstract class HostCalls {
 
   /** Queries the local state machine without a read point. The result may be arbitrarily old. */
   staleRead(shardId: ShardId, query: unknown): unknown {
-    return this.calls.running(shardId).rsm.lookup(query);
+    return this.calls.lookup(shardId, query);
   }
 
   /**

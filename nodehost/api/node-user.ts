@@ -64,6 +64,6 @@ export class NodeUser {
 
   /** Like `NodeHost.staleRead`. */
   staleRead(query: unknown): unknown {
-    return this.#calls.running(this.shardId).rsm.lookup(query);
+    return this.#calls.lookup(this.shardId, query);
   }
 }

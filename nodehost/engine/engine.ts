@@ -4,6 +4,7 @@
  */
 
 import { pause, type TimerHandle } from "../../shared/env/env.js";
+import { SlowCalls } from "../../shared/env/slow-calls.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder } from "../../shared/raft/block.js";
@@ -89,6 +90,7 @@ export class Engine {
   readonly #packing = new Packing();
   readonly logQueries: LogQueries;
   readonly drain: Drain;
+  readonly slowCalls: SlowCalls;
   #closed = false;
   #closing: Promise<void> | undefined;
 
@@ -108,12 +110,14 @@ export class Engine {
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
     const cold = (): ReadonlySet<Target> => this.hosts.restartedSince(env.now() - LIMITS.coldProcessMs);
     this.drain = new Drain(this.#replicas, { now: env.now, ready, cold, watch: (request) => this.watch(request) });
+    this.slowCalls = new SlowCalls(env.logger);
     const context: TurnContext = {
       now: env.now,
       wal: this.#wal,
       transport,
       applyBudgetMs: LIMITS.applyBudgetMs,
       turnBudgetMs: TURN_BUDGET_MS,
+      slowCalls: this.slowCalls,
     };
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     this.#ports = {

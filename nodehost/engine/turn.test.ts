@@ -8,6 +8,7 @@ function turnOf(replicas: number, cost: { readonly stepMs: number; readonly appl
   const ofHost: string[] = [];
   const parts = Array.from({ length: replicas }, () => ({
     phases: "",
+    shardId: 1,
     scheduled: true,
     rsm: { backlog: 1 },
     step(atMs: number): void {
@@ -27,7 +28,7 @@ function turnOf(replicas: number, cost: { readonly stepMs: number; readonly appl
   }));
   const wal = { writing: false, start: () => ofHost.push("append") };
   const transport = { flush: () => ofHost.push("flush") };
-  const context = { now: () => nowMs, wal, transport, applyBudgetMs: 2, turnBudgetMs: 10 };
+  const context = { now: () => nowMs, wal, transport, applyBudgetMs: 2, turnBudgetMs: 10, slowCalls: { log() {} } };
   const unfinished = runTurn(parts, context, (part) => {
     part.phases += ", settle";
   });

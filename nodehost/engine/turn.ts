@@ -2,6 +2,7 @@
  * One turn of the host: all ready replicas go through the same phases together, so that one append and one buffer per
  * peer carry the work of all of them. A turn never waits for the log.
  */
+import { SLOW_RUN_MS, type SlowCalls } from "../../shared/env/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
 import type { WalQueue } from "./common/wal-queue.js";
@@ -10,7 +11,7 @@ import type { Replica } from "./replica.js";
 /** The state of this many replicas stays in the processor's caches from their first phase to their last. */
 const GROUP_REPLICAS = 128;
 
-export interface TurnPart extends Pick<Replica, "scheduled" | "step" | "emit" | "apply"> {
+export interface TurnPart extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
 }
 
@@ -25,6 +26,7 @@ export interface TurnContext {
    * thousands of replicas would apply for a few of them, and step all others again and again.
    */
   readonly turnBudgetMs: number;
+  readonly slowCalls: Pick<SlowCalls, "log">;
 }
 
 /**
@@ -67,10 +69,18 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
       const takesTime = replica.rsm.backlog > 0;
       const late = nowMs > endMs;
       if (late || replica.apply(context.applyBudgetMs)) unfinished.push(replica);
-      if (takesTime && !late) nowMs = context.now();
+      if (takesTime && !late) nowMs = endOfApply(replica, nowMs, context);
     }
     leftMs = endMs - nowMs;
     for (const replica of group) settle(replica);
   }
   return unfinished;
+}
+
+/** Returns the present time. The budget is checked between two updates, so only a slow update exceeds it by far. */
+function endOfApply({ shardId }: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
+  const endMs = now();
+  if (endMs - startMs >= SLOW_RUN_MS)
+    slowCalls.log({ shardId, method: "update", runMs: Math.round(endMs - startMs) }, endMs);
+  return endMs;
 }

@@ -87,6 +87,7 @@ export class SimMachine {
   kill: () => void = () => {};
   /** Freezes the process for `forMs`; events that arrive meanwhile wait. */
   stall: (forMs: number) => void = () => {};
+  block: (forMs: number) => void = () => {};
   enter: (call: () => void) => void = () => {};
   /** Set while `open` is running. */
   opening: Promise<NodeHost> | undefined;

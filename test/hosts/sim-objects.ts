@@ -25,7 +25,7 @@ import { decodeWatchAnswer, encodeWatchQuery } from "../../shared/objects/watch-
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { ObjectFaults } from "./object-faults.js";
 import { SimBatch } from "./sim-batch.js";
-import { SimCluster } from "./sim-cluster.js";
+import { SimCluster, type SimClusterOptions } from "./sim-cluster.js";
 import { SimLmdb } from "./sim-lmdb.js";
 
 export const SHARDS = [1, 2];
@@ -43,6 +43,7 @@ const CACHE_BYTES = 8_000;
 const DECODED_BYTES = [0, CACHE_BYTES, 64 * 1024 * 1024];
 
 export interface SimObjectsOptions {
+  readonly logger?: SimClusterOptions["logger"];
   /** Default "memory". */
   readonly storage?: ObjectStorage;
   /** How long a host that stops waits for its effects. Default: that of the product. */
@@ -106,7 +107,12 @@ export class SimObjects {
   }
 
   static async open(seed: number, module: Module, options: SimObjectsOptions = {}): Promise<SimObjects> {
-    const objects = new SimObjects(await SimCluster.open({ seed, rttMs: RTT_MS }), module, options);
+    const { logger } = options;
+    const objects = new SimObjects(
+      await SimCluster.open({ seed, rttMs: RTT_MS, ...(logger && { logger }) }),
+      module,
+      options,
+    );
     const { world, machines } = objects.cluster;
     for (const { number } of machines) await world.until(objects.#start(number, module));
     for (const shardId of SHARDS) await objects.cluster.leader(shardId);

@@ -29,6 +29,8 @@ export interface HostEnv {
   readonly env: Env;
   kill(): void;
   stall(forMs: number): void;
+  /** A stall that the process causes itself, by synchronous code: its clock shows the end at once. */
+  block(forMs: number): void;
   /** Delivers an event from outside: at once, after a freeze, or never if the process is dead. */
   enter(call: () => void): void;
 }
@@ -84,6 +86,7 @@ export class VirtualWorld {
   hostEnv(logger: Logger): HostEnv {
     let dead = false;
     let stalledUntilMs = 0;
+    let blockedUntilMs = 0;
     const after = (delayMs: number, call: () => void): TimerHandle => {
       const fire = (): void => {
         if (dead) return;
@@ -106,7 +109,7 @@ export class VirtualWorld {
       return { cancel: () => handle.cancel() };
     };
     const env: Env = {
-      now: () => this.#nowMs,
+      now: () => Math.max(this.#nowMs, blockedUntilMs),
       wallClockMs: () => this.wallClockMs,
       timers: { after, every, soon: (call) => after(0, call) },
       random: this.random,
@@ -120,12 +123,16 @@ export class VirtualWorld {
     const stall = (forMs: number): void => {
       stalledUntilMs = this.#nowMs + forMs;
     };
+    const block = (forMs: number): void => {
+      blockedUntilMs = env.now() + forMs;
+      stalledUntilMs = blockedUntilMs;
+    };
     const enter = (call: () => void): void => {
       if (dead) return;
       if (this.#nowMs >= stalledUntilMs) call();
       else after(0, call);
     };
-    return { env, kill, stall, enter };
+    return { env, kill, stall, block, enter };
   }
 
   /** Number of timers that have fired so far. */

@@ -136,7 +136,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "nodehost/engine/",
-    may: [...PURE, ...PORTS, ...ENGINE_PORTS, "nodehost/raft/", "nodehost/rsm/"],
+    may: [...PURE, ...PORTS, ...ENGINE_PORTS, "shared/env/slow-calls.ts", "nodehost/raft/", "nodehost/rsm/"],
     packages: [],
   },
   { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },

@@ -4,6 +4,7 @@
  * Invariant: an answer is made in one synchronous step, after a read point, and only if the gate lets it run then.
  */
 import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { isSlow } from "../../../shared/env/slow-calls.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
@@ -88,6 +89,7 @@ export class Reads {
   #query(work: Work, { call, method, isDecided }: Admitted, arrivedMs = this.#replica.env.now()): ObjectAnswer {
     const { machine, env, shardId } = this.#replica;
     const { application, admission, counters } = this.#parts;
+    const startMs = env.now();
     const stored = machine.find(call.type, call.key);
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
     let made: Tree | undefined;
@@ -101,6 +103,11 @@ export class Reads {
     machine.checkSound(damagedReads);
     counters.count(method, call.key, answer.kind, env.now() - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
+    const endMs = env.now();
+    if (isSlow(endMs - startMs, endMs - arrivedMs)) {
+      const times = { waitMs: Math.round(startMs - arrivedMs), runMs: Math.round(endMs - startMs) };
+      application.slowCalls.log({ shardId, type: call.type, key: call.key, method: method.name, ...times }, endMs);
+    }
     const result = resultOf(answer, machine.index);
     if (result instanceof OpError) throw result;
     return result;

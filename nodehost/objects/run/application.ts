@@ -8,6 +8,7 @@ import { logFieldsOf } from "../../../shared/codec/thrown.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
 import { isUnread } from "../../../shared/env/fallback-logger.js";
+import { SlowCalls } from "../../../shared/env/slow-calls.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
@@ -96,6 +97,7 @@ export class Application {
   readonly effects: EffectHost;
   readonly random: Env["random"];
   readonly warnings: Warnings;
+  readonly slowCalls: SlowCalls;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #rowWarnings: RowWarnings;
@@ -111,6 +113,7 @@ export class Application {
     this.#rowWarnings = new RowWarnings(env.logger, options.checksLateRows === true);
     this.random = env.random;
     this.warnings = new Warnings(env.logger);
+    this.slowCalls = new SlowCalls(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;

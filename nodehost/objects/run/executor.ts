@@ -11,6 +11,7 @@
 
 import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { isSlow, SLOW_RUN_MS } from "../../../shared/env/slow-calls.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -36,6 +37,7 @@ import type { Method, Subject } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import { appliedOf, CALL_TIMEOUT_MS, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerElection } from "./runner-election.js";
+import { proposeAcrossTerms } from "./slow-outcomes.js";
 
 /** Time for commands between two turns of the event loop. */
 const TURN_MS = 5;
@@ -110,6 +112,9 @@ interface Pending {
   /** Set while its outcome is proposed. */
   answer: Answer | undefined;
   runs: number;
+  /** Whole milliseconds from its arrival to its last run, and of that run. */
+  waitMs: number;
+  runMs: number;
   /** Stops listening to the caller's signal. */
   unlisten: (() => void) | undefined;
 }
@@ -152,6 +157,11 @@ export class Executor {
   readonly #setAside = new Map<string, Set<Pending>>();
   #openCount = 0;
   #sweeping = false;
+  #isClosed = false;
+  /** When the next run begins: the end of one run is the beginning of the next, which saves reading the clock. */
+  #clockMs = 0;
+  /** After a slow run, proposed calls do not time out before this time. Their callers would have them run again. */
+  #graceEndMs = 0;
   /** Set during a turn in which the disk has room only for deletions. */
   #fullDisk: ReplicaPort["disk"];
   /**
@@ -221,6 +231,7 @@ export class Executor {
 
   /** Ends all open calls. */
   close(code: ErrorCode): void {
+    this.#isClosed = true;
     for (const pending of this.#open()) this.#giveUp(pending, code);
   }
 
@@ -246,7 +257,17 @@ export class Executor {
   }
 
   #enqueue(queue: Queue, work: Command | Task, arrival: Arrival, position: number): void {
-    const pending = { work, arrival, position, open: true, answer: undefined, runs: 0, unlisten: undefined };
+    const pending = {
+      work,
+      arrival,
+      position,
+      open: true,
+      answer: undefined,
+      runs: 0,
+      waitMs: 0,
+      runMs: 0,
+      unlisten: undefined,
+    };
     this.#openCount += 1;
     queue.waiting = pushed(queue.waiting, pending);
     if (!queue.busy) this.#runSoon(queue);
@@ -292,7 +313,8 @@ export class Executor {
     let groups: Group[] = [];
     let bytes = 0;
     for (const queue of ready) {
-      if (env.now() > endMs) {
+      this.#clockMs = env.now();
+      if (this.#clockMs > endMs) {
         this.#runSoon(queue);
         continue;
       }
@@ -343,7 +365,7 @@ export class Executor {
     for (const pending of queue.waiting) {
       const { work } = pending;
       const isFull = batch.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
-      if (calls.length > 0 && (isFull || env.now() > endMs || isRepeated(work, calls))) break;
+      if (calls.length > 0 && (isFull || this.#clockMs > endMs || isRepeated(work, calls))) break;
       taken += 1;
       if (!pending.open) continue;
       const known = "call" in work ? this.#knownResult(work, batch) : this.#isGone(work, batch) ? DONE : undefined;
@@ -358,12 +380,30 @@ export class Executor {
       }
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch, pending) : this.#runTask(work, batch);
+      this.#timeRun(pending, env.now());
       if (pending.answer !== undefined) calls = pushed(calls, pending);
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
     queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
     const { bytes, startedBytes } = batch;
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
+  }
+
+  #timeRun(pending: Pending, nowMs: number): void {
+    pending.waitMs = Math.round(this.#clockMs - pending.arrival.arrivedMs);
+    pending.runMs = Math.round(nowMs - this.#clockMs);
+    this.#clockMs = nowMs;
+    // Without an outcome, no commit follows.
+    if (pending.answer === undefined) this.#logIfSlow(pending, nowMs);
+  }
+
+  #logIfSlow({ work, arrival, waitMs, runMs }: Pending, nowMs: number): void {
+    const totalMs = nowMs - arrival.arrivedMs;
+    if (!isSlow(runMs, totalMs)) return;
+    const { type, key, name } = "call" in work ? work.call : work;
+    const commitMs = Math.max(0, Math.round(totalMs) - waitMs - runMs);
+    const call = { shardId: this.#replica.shardId, type, key, method: shownName(name), waitMs, runMs, commitMs };
+    this.#application.slowCalls.log(call, nowMs);
   }
 
   /** The scheduler has decided on all tasks, but an object may expire between that and the turn of its message. */
@@ -460,7 +500,13 @@ export class Executor {
     const outcomes = groups.map(({ outcome }) => outcome);
     const nowMs = this.#replica.env.now();
     let endMs = nowMs + OWN_REQUEST.timeoutMs;
-    for (const { calls } of groups) for (const { arrival } of calls) endMs = Math.max(endMs, arrival.deadlineMs);
+    let hasBlocked = false;
+    for (const { calls } of groups) {
+      for (const { arrival, runMs } of calls) {
+        endMs = Math.max(endMs, arrival.deadlineMs);
+        hasBlocked ||= runMs >= SLOW_RUN_MS;
+      }
+    }
     const settled = (result: RequestResult): void => {
       this.#proposed.splice(this.#proposed.indexOf(groups), 1);
       this.#applied(groups, result);
@@ -470,13 +516,20 @@ export class Executor {
         else this.#runSoon(queue);
       }
     };
-    this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, settled, this.#fullDisk !== undefined);
+    const entry = encodeEntry(timeMs, outcomes);
+    const onlyDeletes = this.#fullDisk !== undefined;
+    if (hasBlocked) {
+      this.#graceEndMs = nowMs + OWN_REQUEST.timeoutMs;
+      const proposal = { entry, timeoutMs: endMs - nowMs, onlyDeletes, isClosed: () => this.#isClosed };
+      proposeAcrossTerms(this.#replica, proposal, settled);
+    } else this.#replica.propose(entry, endMs - nowMs, settled, onlyDeletes);
   }
 
   #applied(groups: readonly Group[], settled: RequestResult): void {
     const result = appliedOf(settled);
     const nowMs = this.#replica.env.now();
     for (const [position, group] of groups.entries()) {
+      for (const pending of group.calls) this.#logIfSlow(pending, nowMs);
       if (result instanceof OpError) this.#fail(group, result);
       else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
       else for (const pending of group.calls) this.#answer(pending, settled.index, nowMs);
@@ -567,8 +620,10 @@ export class Executor {
     this.#replica.env.timers.after(SWEEP_MS, () => {
       this.#sweeping = false;
       const nowMs = this.#replica.env.now();
-      for (const pending of this.#open())
-        if (pending.arrival.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      for (const pending of this.#open()) {
+        const hasGrace = pending.answer !== undefined && nowMs < this.#graceEndMs;
+        if (pending.arrival.deadlineMs <= nowMs && !hasGrace) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      }
       for (const commands of this.#setAside.values())
         for (const pending of commands) if (!pending.open) commands.delete(pending);
       if (this.#openCount > 0) this.#sweepLater();

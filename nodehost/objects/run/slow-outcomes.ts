@@ -1,0 +1,48 @@
+/**
+ * Proposes the outcomes of slow commands and tasks. They block their host, so the other replicas may elect a new leader
+ * meanwhile, and the entry is lost. If that leader ran them again, it would lose its term in the same way, for ever. So
+ * the replica that has the outcomes passes them on to whoever leads. That is as safe as any second runner: an outcome
+ * applies only to the revision on which it ran, and only if its calls and tasks are still open.
+ */
+import type { ErrorCode } from "../../../shared/errors.js";
+import type { RequestResult } from "../../engine/index.js";
+import type { ReplicaPort } from "./replica-port.js";
+
+/** A task may block each host in turn, and the shard has no leader for most of that time. */
+const KEEP_MS = 60_000;
+const PAUSE_MS = 20;
+/** The errors of an election. A proposal that a snapshot from the new leader has overtaken ends with a timeout. */
+const PASSING: readonly ErrorCode[] = [
+  "DL_ERR_DROPPED",
+  "DL_ERR_NOT_LEADER",
+  "DL_ERR_SHARD_NOT_READY",
+  "DL_ERR_TIMEOUT",
+];
+
+export interface SlowProposal {
+  readonly entry: Uint8Array;
+  /** Of each attempt. */
+  readonly timeoutMs: number;
+  readonly onlyDeletes: boolean;
+  isClosed(): boolean;
+}
+
+export function proposeAcrossTerms(
+  replica: Pick<ReplicaPort, "env" | "propose">,
+  { entry, timeoutMs, onlyDeletes, isClosed }: SlowProposal,
+  settled: (result: RequestResult) => void,
+): void {
+  const { env } = replica;
+  const endMs = env.now() + KEEP_MS;
+  /** An attempt that may have been applied. A later refusal, or a stale outcome, must not deny that. */
+  let uncertain: RequestResult | undefined;
+  const onResult = (result: RequestResult): void => {
+    const { error } = result;
+    if (error?.outcome === "unknown") uncertain = result;
+    const end = (): void => settled(result.result?.value === 0 ? result : (uncertain ?? result));
+    if (error === undefined || !PASSING.includes(error.code) || env.now() >= endMs) end();
+    else env.timers.after(PAUSE_MS, () => (isClosed() ? end() : propose()));
+  };
+  const propose = (): void => replica.propose(entry, timeoutMs, onResult, onlyDeletes);
+  propose();
+}

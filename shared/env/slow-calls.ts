@@ -1,0 +1,43 @@
+/** The log of slow calls. A call that runs for long blocks its host, so it is a warning. One that only waited is not. */
+import type { Logger } from "./env.js";
+import { LineBudget } from "./line-budget.js";
+
+/** A call is slow if it runs this long. */
+export const SLOW_RUN_MS = 200;
+/** It is also slow if waiting, running and committing take this long together. */
+const SLOW_TOTAL_MS = 1_000;
+const PERIOD_MS = 60_000;
+
+export interface SlowCall {
+  readonly shardId: number;
+  /** Type and key of an object. Other state machines have neither. */
+  readonly type?: string;
+  readonly key?: string;
+  readonly method: string;
+  readonly waitMs?: number;
+  readonly runMs: number;
+  readonly commitMs?: number;
+}
+
+export function isSlow(runMs: number, totalMs: number): boolean {
+  return runMs >= SLOW_RUN_MS || totalMs >= SLOW_TOTAL_MS;
+}
+
+export class SlowCalls {
+  readonly #logger: Logger;
+  readonly #budget = new LineBudget(PERIOD_MS);
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  log(call: SlowCall, nowMs: number): void {
+    const hasBlocked = call.runMs >= SLOW_RUN_MS;
+    // The many calls that waited behind a slow one share a budget, so that they never displace its line.
+    const leftOut = this.#budget.take(hasBlocked ? `${call.type}.${call.method}` : "waited", nowMs);
+    if (leftOut === undefined) return;
+    const fields = leftOut === 0 ? call : { ...call, leftOut };
+    if (hasBlocked) this.#logger.warn(fields, "a slow call blocked this host");
+    else this.#logger.info(fields, "a slow call waited for its turn or its commit");
+  }
+}
