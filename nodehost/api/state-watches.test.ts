@@ -176,3 +176,34 @@ test("machines of all kinds can be watched, also while they answer late", async 
     await sim.close();
   }
 });
+
+test("costly watches together take a tenth of the thread, and a cheap one does not wait for them", async () => {
+  const sim = await SimCluster.open({ hosts: 1 });
+  const asked = { costly: 0, cheap: 0 };
+  const lookup = (query: unknown): number => {
+    if (query === "costly") sim.machine(0).block(10);
+    return ++asked[query === "costly" ? "costly" : "cheap"];
+  };
+  const snapshots = { async saveSnapshot() {}, async recoverFromSnapshot() {} };
+  const create = () => ({ update: () => ({ value: 1 }), lookup, close() {}, ...snapshots });
+  await sim.startKv(1, {}, SHARD, { name: "costs", kind: "memory", create });
+  const host = sim.host(await sim.leader());
+  const stops: AbortController[] = [];
+  const read = async (query: string): Promise<void> => {
+    const stop = new AbortController();
+    stops.push(stop);
+    for await (const _ of host.watch(SHARD, query, { signal: stop.signal }));
+  };
+  const readers = ["cheap", ...Array.from({ length: 10 }, () => "costly")].map(read);
+  await sim.world.run(2_000);
+  asked.costly = 0;
+  for (let i = 0; i < 200; i++) {
+    void host.propose(host.getNoOPSession(SHARD), "x");
+    await sim.world.run(50);
+  }
+  assert.ok(asked.costly >= 70 && asked.costly <= 130, `${asked.costly} queries of 10 ms in 10 s`);
+  assert.ok(asked.cheap >= 180, `${asked.cheap} cheap queries after 200 writes`);
+  for (const stop of stops) stop.abort();
+  await sim.world.until(Promise.all(readers));
+  await sim.close();
+});

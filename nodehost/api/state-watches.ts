@@ -36,6 +36,10 @@ const CHECK_TIMEOUTS = 10;
  * second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
+/** A query that takes longer than `PAUSE_MS` pauses this many times as long: such queries get a tenth of the thread. */
+const PAUSE_PER_COST = 9;
+/** A process that was frozen during a query must not silence its watch for minutes. */
+const COST_PAUSE_MAX_MS = 10_000;
 /** Of a longer answer a watch only remembers a hash. */
 const KEPT_LENGTH_MAX = 1024;
 
@@ -57,6 +61,8 @@ class Reader {
   end: OpError | "left" | undefined;
   /** Applied index at the last query. */
   seen: Index | undefined;
+  /** The time for which the last query blocked the thread. */
+  costMs = 0;
   /** Fingerprint of the last answer. */
   #last: unknown = NOTHING;
   readonly #ended = new AbortController();
@@ -96,6 +102,7 @@ class Reader {
 
   /** Resolves after `forMs`, or when the watch must end. */
   async pause(timers: Env["timers"], forMs: TimeMs): Promise<void> {
+    if (this.end !== undefined) return;
     this.#isPausing = true;
     const done = this.change();
     const timer = timers.after(forMs, () => this.#resume?.());
@@ -120,6 +127,8 @@ export class StateWatches {
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #watched = new Map<Replica, Watched>();
   #count = 0;
+  /** The number of watches that pause after a costly query, and the sum of these costs. */
+  readonly #costly = { count: 0, sumMs: 0 };
   /** Only set while there are watches. */
   #timer: TimerHandle | undefined;
 
@@ -139,7 +148,7 @@ export class StateWatches {
             const change = await changes.next();
             if (change.done === true) return change;
             try {
-              const value = await lookUp(() => ask(change.value, query, reader));
+              const value = await lookUp(() => this.#ask(change.value, query, reader));
               if (value !== NOTHING) return { done: false, value: { value, index: reader.seen ?? 0 } };
             } catch (error) {
               await changes.throw(error);
@@ -186,7 +195,7 @@ export class StateWatches {
           continue;
         }
         yield replica;
-        await reader.pause(this.#env.timers, this.#count * PAUSE_MS);
+        await this.#pause(reader);
       }
     } catch (error) {
       if (reader.end === undefined) throw error;
@@ -195,6 +204,27 @@ export class StateWatches {
       this.#remove(replica, reader);
     }
     if (reader.end !== "left") throw reader.end;
+  }
+
+  #ask(replica: Replica, query: unknown, reader: Reader): unknown {
+    const startMs = this.#env.now();
+    const answer = ask(replica, query, reader);
+    reader.costMs = this.#env.now() - startMs;
+    return answer;
+  }
+
+  /** Costly watches share their part of the thread, but a cheap one does not wait for the costs of the others. */
+  async #pause(reader: Reader): Promise<void> {
+    const { timers } = this.#env;
+    const costMs = reader.costMs - PAUSE_MS;
+    if (costMs <= 0) return await reader.pause(timers, this.#count * PAUSE_MS);
+    const costly = this.#costly;
+    costly.count += 1;
+    costly.sumMs += costMs;
+    const sharedMs = PAUSE_PER_COST * Math.min(costly.count * costMs, costly.sumMs);
+    await reader.pause(timers, this.#count * PAUSE_MS + Math.min(sharedMs, COST_PAUSE_MAX_MS));
+    costly.count -= 1;
+    costly.sumMs -= costMs;
   }
 
   #add(replica: Replica, reader: Reader): void {
