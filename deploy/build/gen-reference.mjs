@@ -203,6 +203,8 @@ ${table(head, rows(ofHosts))}
 \`drumline_bus_connected\` appears on a host with masters, and is 1 if it is connected to NATS and has all its subscriptions.
 \`drumline_certificate_expiry_timestamp_seconds\` appears on hosts and masters with TLS, and says when the process's
 certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
+\`drumline_access_files_refused\` appears there too, and is 1 while a change of the certificate files
+(\`files="certificates"\`) or of the token file (\`files="tokens"\`) is refused.
 \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
 
 ## Objects

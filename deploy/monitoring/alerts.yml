@@ -126,6 +126,31 @@ groups:
         annotations:
           summary: "{{ $value }} hosts are down, unreachable for their peers, or on a wrong data directory"
           runbook: "RUNBOOK.md#a-host-is-down"
+      # The masters have already judged these over time.
+      - alert: DrumlineHostFailing
+        expr: max(max_over_time(drumline_master_hosts_failing[5m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} hosts keep crashing, freezing or losing their links"
+          runbook: "RUNBOOK.md#a-host-keeps-failing"
+      - alert: DrumlineCopiesFailing
+        expr: max(max_over_time(drumline_master_hosts_bad_targets[5m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} hosts are avoided, because copies to them have failed"
+          runbook: "RUNBOOK.md#a-host-keeps-failing"
+      - alert: DrumlineHostsFailingAlike
+        expr: max(max_over_time(drumline_master_hosts_failing_alike[5m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} hosts keep failing alike, as after a bad release"
+          runbook: "RUNBOOK.md#many-hosts-keep-failing"
+      - alert: DrumlineShardCrashesHosts
+        expr: max(max_over_time(drumline_master_shards_crashing_hosts[5m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} shards get no new replica, because they seem to crash their hosts"
+          runbook: "RUNBOOK.md#many-hosts-keep-failing"
       - alert: DrumlineMasterWithoutNats
         expr: min_over_time(drumline_master_bus_connected[1m]) == 0
         for: 5m
@@ -185,6 +210,37 @@ groups:
         annotations:
           summary: "The CA expires in {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#a-certificate-expires"
+      - alert: DrumlineAccessFilesRefused
+        expr: max_over_time(drumline_access_files_refused[1m]) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has refused a change of its {{ $labels.files }}, and the previous ones stay in force"
+          runbook: "RUNBOOK.md#a-file-for-access-is-refused"
+      - alert: DrumlineDamageFound
+        expr: max_over_time(drumline_replicas_damaged[1h]) > 0 or increase(drumline_snapshots_damaged_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Data on {{ $labels.instance }} did not have its checksum; its disk or memory may be failing"
+          runbook: "RUNBOOK.md#data-is-damaged"
+      - alert: DrumlineReplicaDamaged
+        expr: max_over_time(drumline_replicas_damaged[1m]) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have damaged data, and are not replaced yet"
+          runbook: "RUNBOOK.md#data-is-damaged"
+      - alert: DrumlineDataNotChecked
+        expr: >-
+          increase(drumline_data_check_failures_total[1h]) >= 3
+          or (
+            drumline_data_check_interval_seconds > 0 and drumline_data_check_completed_timestamp_seconds > 0
+            and time() - drumline_data_check_completed_timestamp_seconds > 2 * drumline_data_check_interval_seconds + 3600
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "The check of the data on {{ $labels.instance }} does not get through"
+          runbook: "RUNBOOK.md#the-data-is-not-checked"
       - alert: DrumlineReplicasFaulty
         expr: max_over_time(drumline_replicas_faulty[5m]) > 0
         for: 10m

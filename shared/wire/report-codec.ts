@@ -269,7 +269,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     lastIndex: c.logEnd?.index ?? 0,
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
-    trouble: c.trouble ?? null,
+    trouble: c.trouble?.damage ? { ...c.trouble, damage: cut(c.trouble.damage) } : (c.trouble ?? null),
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -337,7 +337,9 @@ function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble 
     lastIndex: uint(m.lastIndex, "lastIndex"),
     canRestart: m.canRestart ?? false,
   };
-  return trouble.kind === "damaged" ? { ...trouble, damage: m.damage ?? "", servesOn: m.servesOn ?? false } : trouble;
+  return trouble.kind === "damaged"
+    ? { ...trouble, damage: text(m.damage, "damage"), servesOn: m.servesOn ?? false }
+    : trouble;
 }
 
 /** Decodes the load of a shard, as hosts report it and as masters forward it to clients. */

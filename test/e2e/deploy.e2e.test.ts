@@ -18,7 +18,11 @@ import { MAIN, ROOT, tempDir } from "./kit.js";
 const run = promisify(execFile);
 
 /** Metrics that are exported only after a certain event, with certificates, or by other processes. */
-const LATE = ["drumline_directory_refused", "drumline_certificate_expiry_timestamp_seconds"];
+const LATE = [
+  "drumline_directory_refused",
+  "drumline_certificate_expiry_timestamp_seconds",
+  "drumline_access_files_refused",
+];
 
 function metricsAskedFor(): Set<string> {
   const texts = ["grafana.json", "alerts.yml"].map((name) =>

@@ -11,7 +11,6 @@ import type { SimSystem } from "./system.js";
 const PERIODIC = ["crashLoop", "freezes", "flappingLink", "flappingBus"] as const;
 const STEADY = ["dead", "deaf", "mute", "noBus", "noSubscription", "slowDisk"] as const;
 const OF_HOSTS = ["crashLoop", "freezes", "thinLine", "thinLine", "crashesInCopies", "stalled", "damaged"] as const;
-export const LASTING_KINDS = [...new Set([...PERIODIC, ...STEADY, ...OF_HOSTS])];
 
 export type Lasting =
   | { readonly kind: (typeof PERIODIC)[number]; readonly wellMs: number; readonly illMs: number }

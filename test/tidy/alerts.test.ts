@@ -271,6 +271,47 @@ test("a master that keeps crashing, a stalled replica and a flapping connection 
   return checkAlerts([{ at: "12m", series, firing }], "Drumline(MasterDown|ReplicaStalled|.*WithoutNats)");
 });
 
+const page = (name: string): string => `{alertname="${name}",severity="page"}`;
+
+test("hosts that keep failing alert at once, also across a change of the leading master", { skip }, () => {
+  const metrics = ["hosts_failing", "hosts_bad_targets", "hosts_failing_alike", "shards_crashing_hosts"];
+  const all = (values: string) => Object.fromEntries(metrics.map((name) => [`drumline_master_${name}`, values]));
+  const tickets = [ticket("DrumlineHostFailing"), ticket("DrumlineCopiesFailing")];
+  const firing = [...tickets, page("DrumlineHostsFailingAlike"), page("DrumlineShardCrashesHosts")];
+  const cases = [
+    { at: "1m", series: all("0 1x8"), firing },
+    { at: "5m", series: all("1x8 0x30"), firing },
+    { at: "8m", series: all("1x8 0x30"), firing: [] },
+  ];
+  return checkAlerts(cases, "Drumline(HostFailing|CopiesFailing|HostsFailingAlike|ShardCrashesHosts)");
+});
+
+test("healed damage makes a ticket, damage that stays pages, and a check that does not run is noticed", {
+  skip,
+}, () => {
+  const [found, unchecked] = [ticket("DrumlineDamageFound"), ticket("DrumlineDataNotChecked")];
+  const checked = (atSeconds: number, intervalSeconds: number) => ({
+    drumline_data_check_completed_timestamp_seconds: `${atSeconds}x400`,
+    drumline_data_check_interval_seconds: `${intervalSeconds}x400`,
+  });
+  const cases = [
+    { at: "20m", series: { drumline_replicas_damaged: "0 1 0x90" }, firing: [found] },
+    { at: "20m", series: { drumline_snapshots_damaged_total: "0 0 1x90" }, firing: [found] },
+    { at: "20m", series: { drumline_replicas_damaged: "1x90" }, firing: [found, page("DrumlineReplicaDamaged")] },
+    { at: "40m", series: { drumline_data_check_failures_total: "0x40 1x40 2x40 3x40" }, firing: [unchecked] },
+    { at: "90m", series: checked(1, 600), firing: [unchecked] },
+    { at: "90m", series: checked(600, 1_200), firing: [] },
+    { at: "90m", series: checked(1, 0), firing: [] },
+  ];
+  return checkAlerts(cases, "Drumline(DamageFound|ReplicaDamaged|DataNotChecked)");
+});
+
+test("a refused token file makes a ticket", { skip }, () => {
+  const series = { 'drumline_access_files_refused{files="tokens"}': "1x20" };
+  const firing = [ticket("DrumlineAccessFilesRefused", 'files="tokens"')];
+  return checkAlerts([{ at: "3m", series, firing }], "DrumlineAccessFilesRefused");
+});
+
 test("no rule and no panel selects a job by its name", () => {
   for (const name of ["alerts.yml", "grafana.json"]) assert.doesNotMatch(read(`deploy/monitoring/${name}`), /job[=!]/);
 });

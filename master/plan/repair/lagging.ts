@@ -1,6 +1,6 @@
 /**
- * Finds members whose hosts report, but which do not get their leader's entries in time. Nothing is done about them:
- * another replica would meet the same network and the same writes. So `status` names them.
+ * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
+ * early. progress.ts decides when such a member is given up.
  */
 import { durationText } from "../../../shared/codec/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
