@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { HostClient } from "../../shared/client/index.js";
 import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
@@ -39,4 +40,25 @@ test("the only replica of a shard reports its damage, and serves what it can rea
   await hosts.put(0, "warm", "new");
   assert.equal(await hosts.get(0, "warm"), "new");
   await assert.rejects(hosts.staleGet(0, "cold"), { code: "DL_ERR_LOGDB_CORRUPT" });
+});
+
+test("a scrub has the data read once for each mark, and only for a mark", async (t) => {
+  const hosts = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0" });
+  const host = hosts.host(0);
+  const client = new HostClient(host.apiAddress ?? "");
+  t.after(() => client.close());
+  await host.startApp(hosts.members(1), false, kvDiskApp(), { shardId: SHARD, replicaId: 1 });
+  await hosts.put(0, "cold", "a cold value");
+  await host.syncRequestSnapshot(SHARD);
+  const verdictAt = (index: number): Promise<string> =>
+    eventually("the reading ends", async () => {
+      const { kind } = await client.readDataAt(SHARD, index);
+      return kind === "reading" ? undefined : kind;
+    });
+  const first = await host.markState(SHARD);
+  assert.equal(await verdictAt(first), "sound");
+  const [file = ""] = filesBelow(hosts.dataDir(0), /machines.*data\.mdb$/);
+  assert.equal(flipBitIn(file, "a cold value"), 1);
+  assert.deepEqual([await verdictAt(first), await verdictAt(first + 100)], ["sound", "unread"]);
+  assert.equal(await verdictAt(await host.markState(SHARD)), "damaged");
 });
