@@ -333,6 +333,8 @@ export class SystemRun {
     clients.stop();
     // A leader behind a thin line may keep its shard, and would not answer in time.
     for (const { address } of system.hostMachines) system.cluster.network.throttle(address, Number.POSITIVE_INFINITY);
+    // The last read must begin after every acknowledged write.
+    await this.#until(() => (clients.openCount === 0 ? "" : "R18: requests are open"), 10 * timing.downMs);
     for (const shardId of promised) {
       const [problem] = await clients.problemsOf(shardId, faults);
       if (problem !== undefined) this.fail(`V6: ${problem}`);
