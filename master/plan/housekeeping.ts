@@ -100,7 +100,7 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
       continue;
     }
     const { hostId, replicaId } = seen;
-    const over = ctx.held(`zombie.${shard.shardId}.${replicaId}.${hostId}`, ctx.view.config.timing.zombieHoldMs);
+    const over = isHoldOver(ctx, shard, seen);
     const runs = seen.info !== undefined && seen.info.fault === "";
     if (!over && !runs) {
       doing.push(`data of ${name} is kept for a while, and then removed`);
@@ -113,6 +113,17 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
     doing.push(text);
   }
   return { actions, doing, waiting };
+}
+
+/** True if the data of a former member has been kept for long enough. Must be called in every pass. */
+function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }: ReplicaObservation): boolean {
+  const { db, config, wallClockMs } = ctx.view;
+  const { zombieHoldMs } = config.timing;
+  if (ctx.held(`zombie.${shard.shardId}.${replicaId}.${hostId}`, zombieHoldMs)) return true;
+  // A failing host never reports for that long, and would load the replica at each start. So the shard's time counts.
+  if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
+  const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);
+  return last === undefined || wallClockMs - last.updatedAtMs >= zombieHoldMs;
 }
 
 /** True if the replica is a member on this host, or is about to become one. */

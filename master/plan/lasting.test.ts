@@ -123,6 +123,14 @@ test("a failing host gives up its leaderships, and keeps its replicas while no o
   );
 });
 
+test("a host that never stays up loses the data of its former replicas", () => {
+  const world = ready(5, 3);
+  const faults = [loop(world, 1, crash, { illMs: 2_500, wellMs: 1_000 })];
+  assert.ok(runWith(world, faults, 3 * D, () => !holds(world, 1)) <= 3 * D);
+  const tookMs = runWith(world, faults, 3 * D, () => world.host(1).replicas.size === 0);
+  assert.ok(tookMs >= TIMING.zombieHoldMs && tookMs <= 3 * D, `${tookMs} ms`);
+});
+
 test("a host that has stopped failing is the last resort of a repair", () => {
   const world = ready(4, 1);
   const [first = 0, second = 0] = votersOf(world);

@@ -379,4 +379,28 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "of two clocks the later one counts (T1)",
     tests: ["test/system-sim/wrong-clocks.test.ts"],
   },
+  {
+    id: "bad-release-moves-replicas",
+    file: "master/detect/failing.ts",
+    find: "  if (some.length < 2) return false;",
+    replace: "  if (some.length >= 0) return false;",
+    invariant: "replicas move while every host crashes alike",
+    tests: ["master/plan/lasting.test.ts"],
+  },
+  {
+    id: "crashes-spread",
+    file: "master/plan/repair/crash-spread.ts",
+    find: "return crashed.size > 1 ?",
+    replace: "return crashed.size > 100 ?",
+    invariant: "a shard takes its crashes to one host after the other",
+    tests: ["master/plan/lasting.test.ts"],
+  },
+  {
+    id: "outage-never-ends",
+    file: "master/detect/outage.ts",
+    find: " && nowMs - this.#largeAtMs < downMs)",
+    replace: " && downMs > 0)",
+    invariant: "one dead host keeps a large outage open (V11)",
+    tests: ["master/plan/lasting.test.ts"],
+  },
 ];
