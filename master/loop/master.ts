@@ -212,19 +212,18 @@ export class Master {
     const view = () => this.loop.view();
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
     const ask = options.askHost ?? askOverApi(access);
-    this.silentHosts = new SilentHosts({ env, detector, ask, onChange: () => this.loop.poke() });
+    const poke = (): void => this.loop.poke();
+    this.silentHosts = new SilentHosts({ env, detector, ask, onChange: poke });
     this.#handOvers = new ApiHandOvers(env, options.transferLeaders ?? transferOverApi(access));
-    const source = options.states ?? hostStates(access);
     const { dataDir, raftAddress } = options;
     this.#kept = new KeptReplicas({ env, store, access, view, dataDir, raftAddress, files: createRealFiles() });
     const commit = (command: Command): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
-    this.scrubber = new Scrubber({ env, view, commit, source });
+    this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? hostStates(access) });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
     const { loopLagMs } = timing;
     const masterId = `${replicaId}-${env.random.hex(4)}`;
-    const onDown = (): void => this.loop.poke();
-    this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
+    this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown: poke });
     this.#ingest = new Ingest({
       clock: this.clock,
       downAfterMs: timing.downMs,
@@ -241,7 +240,7 @@ export class Master {
         return fence === undefined || store.view().deploymentId === 0 ? undefined : fence;
       },
       registry: (afterShardId) => registryPage(this.#registrySource(), afterShardId),
-      onReport: () => this.loop.poke(),
+      onReport: poke,
       apiAddresses: () => this.members().map((member) => member.apiAddress),
       onUnverified: (hostId, reason) => this.unverified.onHost(hostId, reason),
       membersOn: (hostId) => store.view().placedCounts.get(hostId) ?? 0,

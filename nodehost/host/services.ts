@@ -259,8 +259,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   const { apps, apiAddress, openedMs, meter, loads, disk, registry } = rest;
   const { dataDir } = host.options;
   const late: { agent: MasterAgent | undefined } = { agent: undefined };
-  const onDone = (): void => late.agent?.poke();
-  const executor = new RequestExecutor({ host, identity: host.identity, apps, files, dataDir, env, onDone });
+  const poke = (): void => late.agent?.poke();
+  const executor = new RequestExecutor({ host, identity: host.identity, apps, files, dataDir, env, onDone: poke });
   await executor.open();
   const { mutualTls } = host.options;
   const pace = new ReportPace(link);
@@ -283,9 +283,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     },
   };
   const { deploymentId } = host.identity;
-  const onPushed = (): void => late.agent?.poke();
   const { reportIntervalMs } = pace;
-  const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed });
+  const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed: poke });
   const readRegistry = client.readRegistry?.bind(client);
   if (readRegistry !== undefined) {
     registry.connect((afterShardId) => readRegistry(afterShardId, { timeoutMs: REGISTRY_PAGE_MS }));

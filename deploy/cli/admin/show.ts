@@ -36,7 +36,9 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   output.line(
     `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${modeText}`,
   );
-  output.line(`NATS       ${busConnected ? "connected" : output.paint("red", "not connected, or denied a subscription")}`);
+  output.line(
+    `NATS       ${busConnected ? "connected" : output.paint("red", "not connected, or denied a subscription")}`,
+  );
   if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
   const hosts = Object.entries(status.hosts).map(([state, count]) => `${count} ${state}`);
   output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
