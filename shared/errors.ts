@@ -182,7 +182,10 @@ export const ERROR_CODES = {
     "two processes use copies of one directory, or one was restored from a copy",
     "stop the refused one, let its replicas be replaced, then start it with an empty directory",
   ),
-  DL_ERR_LOGDB_CORRUPT: rejected("the log on disk is damaged", "let the master replace the replicas named"),
+  DL_ERR_LOGDB_CORRUPT: rejected(
+    "data on disk is damaged",
+    "let the masters replace the replicas named; if no replica is sound, restore a backup",
+  ),
   DL_ERR_MACHINE_AHEAD: rejected(
     "an on-disk state machine has entries that its log does not have",
     "the log was replaced by an older copy; let the master replace the replica",

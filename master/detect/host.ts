@@ -264,9 +264,10 @@ export class TrackedHost {
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
-    const avoided = `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
+    const avoided = `it gets no replicas for ${seconds} s more`;
     const lapses = this.fails(nowMs) ? this.lapseText(nowMs) : "";
-    return lapses === "" ? avoided : `${lapses}, so its leaders and replicas must leave; ${avoided}`;
+    if (lapses === "") return `failed ${this.#failures} times in a row: ${avoided}`;
+    return `${lapses}, so its leaders and replicas must leave; ${avoided}`;
   }
 
   /** Its lapses had a cause outside this host. */

@@ -25,8 +25,8 @@ export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
-  /** The last event of each shard that has a replica with a trouble. */
-  readonly #stalled = new Map<ShardId, string>();
+  /** The shards with a replica that does not keep up, and the damaged replicas, of the last pass. */
+  #troubled = new Set<string>();
   #mode: Mode | undefined;
   #isFailingAlike = false;
 
@@ -35,7 +35,7 @@ export class EventDetector {
     this.#hosts.clear();
     this.#shards.clear();
     this.#longSilent.clear();
-    this.#stalled.clear();
+    this.#troubled.clear();
     this.#mode = undefined;
     this.#isFailingAlike = false;
   }
@@ -111,20 +111,21 @@ export class EventDetector {
     return hostIds.map((hostId) => ({ kind: "acknowledgeLoss", hostIds: [hostId], acknowledged: true, reason, atMs }));
   }
 
-  /** One event when a shard gets a replica that does not keep up, or is damaged. Its replacement has events of its own. */
+  /** One event when a shard gets a replica that does not keep up, and one for each damaged replica: its disk is suspect. */
   #stalls({ wallClockMs: atMs, image }: PlanView, { shards }: Plan): Command[] {
-    const stalled = shards
-      .filter(({ troubles = [] }) => troubles.length > 0)
-      .map(({ shardId, troubles = [] }) => {
-        const isDamaged = image.replicasOf(shardId).some(({ info }) => info?.trouble?.kind === "damaged");
-        return { shardId, event: isDamaged ? "shard.damaged" : "shard.stalled", text: troubles.join("; ") };
-      });
-    const news = stalled.filter(({ shardId, event }) => this.#stalled.get(shardId) !== event).slice(0, SHARDS_MAX);
-    this.#stalled.clear();
-    for (const { shardId, event } of stalled) this.#stalled.set(shardId, event);
-    return news.map(({ shardId, event, text }): Command => {
-      return { kind: "appendEvent", severity: "warning", event, subject: `shard:${shardId}`, text, atMs };
-    });
+    const known = this.#troubled;
+    this.#troubled = new Set();
+    const news: Command[] = [];
+    for (const { shardId, troubles = [] } of shards) {
+      if (troubles.length === 0) continue;
+      const damaged = image.replicasOf(shardId).filter(({ info }) => info?.trouble?.kind === "damaged");
+      const keys = damaged.length === 0 ? [`${shardId}`] : damaged.map(({ replicaId }) => `${shardId}.${replicaId}`);
+      for (const key of keys) this.#troubled.add(key);
+      if (keys.every((key) => known.has(key)) || news.length >= SHARDS_MAX) continue;
+      const [event, text] = [damaged.length === 0 ? "shard.stalled" : "shard.damaged", troubles.join("; ")];
+      news.push({ kind: "appendEvent", severity: "warning", event, subject: `shard:${shardId}`, text, atMs });
+    }
+    return news;
   }
 
   #shardNews({ detector, wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {

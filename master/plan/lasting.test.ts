@@ -123,6 +123,30 @@ test("a failing host gives up its leaderships, and keeps its replicas while no o
   );
 });
 
+test("a non-voting member takes the place of a voter on a failing host", () => {
+  const world = World.ready(4, [{ nonVotings: 1 }]);
+  assert.ok(world.runUntil(() => world.whole, 10 * D));
+  const [first = 0] = votersOf(world);
+  const faults = [loop(world, first, freeze, { illMs: 2_500, wellMs: 1_000 })];
+  assert.ok(runWith(world, faults, 4 * D, () => !holds(world, first)) <= 4 * D);
+  assert.equal(votersOf(world).length, 3);
+});
+
+test("a damaged follower that cannot apply stays while its leader is damaged too, and has no copy to give", () => {
+  const world = ready(4, 1);
+  const shard = world.shards.get(1) ?? assert.fail();
+  const replicas = [...shard.membership.voters].map(([id, hostId]) => {
+    const replica = world.hosts.get(hostId)?.replica(1, id) ?? assert.fail();
+    const servesOn = id === shard.leader;
+    replica.trouble = { kind: "damaged", index: 1, lastIndex: 1, canRestart: false, damage: "a record", servesOn };
+    return replica;
+  });
+  world.run(2 * D);
+  assert.deepEqual(opened(world), []);
+  for (const replica of replicas) if (replica.trouble?.servesOn) delete replica.trouble;
+  assert.ok(world.runUntil(() => opened(world).length > 0, D));
+});
+
 test("a host that never stays up loses the data of its former replicas", () => {
   const world = ready(5, 3);
   const faults = [loop(world, 1, crash, { illMs: 2_500, wellMs: 1_000 })];

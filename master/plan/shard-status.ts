@@ -154,7 +154,7 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const apart = ctx.whyIsolated(hostId);
   const runs = condition === "running" || condition === "unconfirmed";
   const trouble = runs ? troubleOf(info, leader) : undefined;
-  const overdue = info !== undefined && trouble !== undefined && isOverdue(ctx, hostId, info, trouble);
+  const overdue = info !== undefined && trouble !== undefined && isOverdue(around, hostId, info, trouble);
   // A voter that stands still goes on acknowledging entries. A non-voting member must not be promoted in that state.
   const isUnfit = restoring || (member.role === "nonVoting" && standsStill({ trouble }));
   const live = condition === "running" && caughtUp && !isUnfit;
@@ -209,10 +209,12 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 
 /**
  * True if the replica has been at fault for `downAfter`. The time as leader does not count for a slow one: if the load
- * of leading makes it slow, its successor would be slow next. Damage does not pass, so it gets no time.
+ * of leading makes it slow, its successor would be slow next. Damage does not pass, so it gets no time. But a leader
+ * that serves on although it is damaged has no copy to give, so all members stay.
  */
-function isOverdue(ctx: PlanContext, hostId: HostId, info: ClusterInfo, { kind, servesOn }: ApplyTrouble): boolean {
-  if (kind === "damaged") return servesOn !== true;
+function isOverdue({ ctx, leader }: Around, hostId: HostId, info: ClusterInfo, trouble: ApplyTrouble): boolean {
+  const { kind, servesOn } = trouble;
+  if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   if (!ctx.held(`stalled.${info.shardId}.${info.replicaId}`, ctx.view.config.timing.downMs)) return false;
   ctx.noteSick(hostId);
@@ -293,7 +295,7 @@ export function hasLostData({ lost, condition }: MemberFacts): boolean {
 
 /** True if the member may be removed before it has a successor. A damaged one votes, so ask the quorum guard, too. */
 export function isExpendable(member: MemberFacts): boolean {
-  return hasLostData(member) || (member.trouble?.kind === "damaged" && member.trouble.servesOn !== true);
+  return hasLostData(member) || (member.leaving && member.trouble?.kind === "damaged" && standsStill(member));
 }
 
 export interface Held {

@@ -9,6 +9,7 @@ import { deriveTiming } from "../../master/detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../../master/plan/index.js";
 import { fits, parseRules } from "../../master/plan/placement/placement-rules.js";
 import {
+  type ApplyTrouble,
   type ClusterInfo,
   CONTROL_LEVEL,
   type HostAction,
@@ -44,6 +45,7 @@ export class WorldReplica {
   copiedBytes?: number;
   /** The speed that the leader reports for that snapshot. */
   bytesPerSecond?: number;
+  trouble?: ApplyTrouble;
   /** The lag that the leader reports. */
   behindMs?: number;
   /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
@@ -458,6 +460,7 @@ export class WorldModel {
       lineage: m?.lineage ?? 0,
       pending: replica.match === 0 || replica.restoring === true,
       incomplete: !isLeader,
+      ...(replica.trouble && { trouble: replica.trouble }),
       applied: replica.match,
       commit: isLeader ? shard.commit : replica.match,
       progress,

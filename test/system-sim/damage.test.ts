@@ -96,6 +96,12 @@ test("if all replicas are damaged, they serve on, and are named", async () => {
   const before = textOf(membership());
   for (const number of voters()) damage(number);
   await world.run(10_000);
+  const events =
+    system
+      .leader()
+      ?.master.store.view()
+      .events.filter(({ kind }) => kind === "shard.damaged") ?? [];
+  assert.equal(events.at(-1)?.text.match(/is damaged/g)?.length, 3);
   assert.equal(stallLines(plan()).filter((line) => /serves on: no other voter is sound/.test(line)).length, 3);
   assert.deepEqual([textOf(membership()), shown().state], [before, "degraded"]);
   assert.throws(read(led), { code: "DL_ERR_LOGDB_CORRUPT" });

@@ -151,7 +151,8 @@ function whyEnd(running: RunningOperation): End | undefined {
   }
   // If the old replica returns before the promotion, keeping it is better than finishing the copy.
   if (back?.condition === "running" && !back.leaving && running.ctx.host(back.hostId)?.state !== "Failing") {
-    return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} is back` };
+    const why = back.trouble?.kind === "damaged" ? "stays, because no voter has sound data to copy" : "is back";
+    return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} ${why}` };
   }
   return undefined;
 }

@@ -5,7 +5,7 @@
  *
  * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
  * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
- * data is not copied again. A lost voter is replaced by another non-voting member if possible (`standIn`).
+ * data is not copied again. A lost or unsound voter is replaced by another non-voting member if possible (`standIn`).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
@@ -177,7 +177,8 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
   const build: WantedOperation["build"] = () => {
     const taken = hostsHolding(ctx, facts);
     const votes = kind !== "addNonVoting" && kind !== "addWitness";
-    const adopted = votes ? (adoptable(facts) ?? (victim?.lost ? standIn(ctx, facts, victim) : undefined)) : undefined;
+    const isUseless = victim !== undefined && (victim.lost || victim.unsound !== undefined);
+    const adopted = votes ? (adoptable(facts) ?? (isUseless ? standIn(ctx, facts, victim) : undefined)) : undefined;
     const old = victim && placeOf(facts, victim);
     const removesFirst = victim?.lost === true && promotionRaisesQuorum(facts);
     if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old, removesFirst) };
@@ -262,8 +263,8 @@ function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly
 type Placed = Pick<MemberFacts, "hostId">;
 
 /**
- * Chooses a non-voting member that takes the place of a lost voter. It has the data already, so the shard is at full
- * strength within seconds. The non-voting member is replaced afterwards.
+ * Chooses a non-voting member that takes the place of a lost or unsound voter. It has the data already, so the shard is
+ * at full strength within seconds. The non-voting member is replaced afterwards.
  *
  * Invariant: the placement rules for voters hold afterwards as before. Members of a group (`replica:…`) are never
  * chosen, because their hosts were selected for another purpose. Nor is a member chosen while a free host would spread
