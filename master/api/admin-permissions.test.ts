@@ -104,6 +104,7 @@ test("only an admin removes hosts by force, whichever master is asked", async (t
     replicaId: 1,
     loop: { view: () => undefined, lastPlan: undefined },
     members: () => [],
+    certificates: { addPort: () => () => {} },
     store: { leadership: () => ({ leading: false, leaderId: 0, term: 1 }) },
   } as unknown as Master;
   const settings = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };

@@ -159,7 +159,8 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const isUnfit = restoring || (member.role === "nonVoting" && standsStill({ trouble }));
   const live = condition === "running" && caughtUp && !isUnfit;
   const isLagging = runs && !isNew && trouble === undefined && (!live || progress?.behindMs !== undefined);
-  const unsound = ctx.host(hostId)?.fails ? "failing" : isBehind(around, member, isLagging) ? "behind" : undefined;
+  const lag = isLagging ? "lags" : condition === "silent" && isStranded(ctx, hostId, progress) ? "stranded" : "none";
+  const unsound = ctx.host(hostId)?.fails ? "failing" : isBehind(around, member, lag) ? "behind" : undefined;
   return {
     replicaId,
     hostId,
@@ -183,12 +184,14 @@ function memberFacts(around: Around, member: Member): MemberFacts {
  * there in good time. It stays so while an operation replaces it. The new member of an operation is judged in
  * repair/bad-target.ts.
  */
-function isBehind({ ctx, shard, leader }: Around, { replicaId, hostId }: Member, isLagging: boolean): boolean {
-  if (!isLagging && shard.operationId === 0) return false;
+function isBehind(around: Around, { replicaId, hostId }: Member, lag: "none" | "lags" | "stranded"): boolean {
+  const { ctx, shard, leader } = around;
+  if (lag === "none" && shard.operationId === 0) return false;
   const key = `behind.${shard.shardId}.${replicaId}`;
-  if (!ctx.remembers(key)) {
+  if (lag !== "stranded" && !ctx.remembers(key)) {
     const progress = leader?.info.progress.find((p) => p.replicaId === replicaId);
-    if (!isLagging || leader === undefined || progress === undefined || ctx.view.detector.failingAlike) return false;
+    if (lag === "none" || leader === undefined || progress === undefined || ctx.view.detector.failingAlike)
+      return false;
     // Under heavy writes a sound member is always many entries behind, but never for long.
     const isHeard = progress.silentMs <= ctx.view.config.memberSilentMs;
     if (isHeard && progress.behindMs === undefined) return false;
@@ -198,6 +201,16 @@ function isBehind({ ctx, shard, leader }: Around, { replicaId, hostId }: Member,
   ctx.since(key);
   ctx.noteSick(hostId);
   return true;
+}
+
+/**
+ * True if the leader has long missed its member on a host that runs without NATS. Such a host is never Down, and cannot
+ * be told to start the replica.
+ */
+function isStranded(ctx: PlanContext, hostId: HostId, progress: MemberProgress | undefined): boolean {
+  const host = ctx.host(hostId);
+  if (host?.inquiry?.kind !== "answered" || ctx.view.detector.failingAlike !== undefined) return false;
+  return Math.min(host.ageMs, progress?.silentMs ?? 0) >= ctx.view.config.timing.downMs;
 }
 
 /** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */

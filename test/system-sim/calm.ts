@@ -145,7 +145,9 @@ export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined
       if (leaving.has(number) || hosts?.get(hostId)?.draining === true || system.deadSince.has(number)) return true;
       return ledger.stats(hostId, shardId, id) === undefined;
     });
-    needs.set(shardId, { before: new Set(m.voters.keys()), count: troubled.length + (operationId === 0 ? 0 : 1) });
+    const others = [...m.voters.values()].filter((hostId) => troubled.every(([, troubledId]) => troubledId !== hostId));
+    const count = troubled.length + (operationId === 0 ? 0 : 1);
+    needs.set(shardId, { before: new Set(m.voters.keys()), count, others });
   }
   return needs;
 }
@@ -153,15 +155,25 @@ export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined
 export interface Need {
   readonly before: ReadonlySet<ReplicaId>;
   readonly count: number;
+  /** The hosts of the voters that `count` leaves out. */
+  readonly others: readonly HostId[];
 }
 
-/** V5: a shard that got more new voters than it needed for its specified size; "" if there is none. */
-export function movedTooMuch(sight: CalmSight, needs: ReadonlyMap<ShardId, Need>): string {
+/**
+ * V5: a shard that got more new voters than it needed for its specified size; "" if there is none. `failing`: the hosts
+ * that were failing after the faults had ended. M7 checks that they have earned it.
+ */
+export function movedTooMuch(
+  sight: CalmSight,
+  needs: ReadonlyMap<ShardId, Need>,
+  failing: ReadonlySet<HostId>,
+): string {
   for (const { shardId, spec } of records(sight) ?? []) {
     const need = needs.get(shardId);
     // The last answer of the planner module may outlive the faults.
     if (need === undefined || hasPlanner(spec)) continue;
-    const count = need.count + Math.max(0, spec.voters - need.before.size);
+    const onFailing = need.others.filter((hostId) => failing.has(hostId)).length;
+    const count = need.count + onFailing + Math.max(0, spec.voters - need.before.size);
     const fresh = [...(sight.ledger.newest(shardId)?.voters.keys() ?? [])].filter((id) => !need.before.has(id));
     if (fresh.length > count) return `V5: shard ${shardId} got ${fresh.length} new voters, ${count} would do`;
   }

@@ -36,9 +36,9 @@ async function begun(given: Partial<SystemOptions>) {
   const spares = system.hostMachines.map(({ number }) => number).filter((number) => !voters().includes(number));
   const last = async (...faults: (readonly [number, Lasting])[]): Promise<void> => {
     await run.last(new Map(faults));
-    assert.equal(run.result().lasting?.promised, 1);
+    assert.equal(run.result().lasting?.promised, run.options.shards);
   };
-  return { system, voters, leader, follower, spares, last };
+  return { run, system, voters, leader, follower, spares, last };
 }
 
 for (const fault of [{ kind: "noSubscription" }, { kind: "flappingBus", wellMs: 2_000, illMs: 2_000 }] as const) {
@@ -58,9 +58,17 @@ for (const kind of ["noBus", "noSubscription"] as const) {
   });
 }
 
+test("a voter that has stopped on a host without the bus is replaced", async () => {
+  const { system, voters, follower, last } = await begun({ hosts: 4, shards: 4 });
+  const host = system.cluster.host(follower);
+  system.cluster.env.timers.after(2_000, () => void host.stopShard(SHARD));
+  await last([follower, { kind: "noBus" }]);
+  assert.ok(!voters().includes(follower));
+});
+
 for (const fault of [{ kind: "thinLine", bytesPerSecond: 2_000 }, { kind: "crashesInCopies" }] as const) {
   test(`a repair leaves a target with the fault ${fault.kind} for a sound one`, async () => {
-    const { system, voters, leader, follower, spares, last } = await begun({ hosts: 5 });
+    const { run, system, voters, leader, follower, spares, last } = await begun({ hosts: 5 });
     const [bad = 0, sound = 0] = spares;
     await system.cluster.put(leader, "large", "x".repeat(500_000));
     // The sound spare returns only when the repair has chosen the other one.
@@ -73,6 +81,9 @@ for (const fault of [{ kind: "thinLine", bytesPerSecond: 2_000 }, { kind: "crash
       timer.cancel();
       drain(false);
     });
+    // The promise is first checked after `downAfter`, and needs the sound spare then.
+    run.kill(follower);
+    await system.world.run(0.6 * system.timing.downMs);
     await last([follower, { kind: "dead" }], [bad, fault]);
     assert.ok(voters().includes(sound));
     assert.ok(store.view().history.some(({ state }) => state === "failed"));

@@ -5,7 +5,7 @@
  *
  * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
  */
-import type { ShardRecord } from "../../master/db/index.js";
+import { type ShardRecord, targetOf } from "../../master/db/index.js";
 import { waitsText } from "../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf, quorumSize } from "../../shared/types/membership.js";
@@ -40,7 +40,8 @@ export function whyNotBegun({ system }: CalmSight, faults: LastingByMachine): st
 }
 
 /** False if the host serves so much of the time that the masters may leave its replicas there, while they keep up. */
-function mustLeave({ timing, options }: SimSystem, fault: Lasting): boolean {
+function mustLeave(system: SimSystem, hostId: HostId, fault: Lasting): boolean {
+  const { timing, options } = system;
   switch (fault.kind) {
     case "dead":
     case "deaf":
@@ -51,7 +52,9 @@ function mustLeave({ timing, options }: SimSystem, fault: Lasting): boolean {
     case "freezes":
     case "flappingLink": {
       const periodMs = fault.wellMs + fault.illMs;
-      if (fault.kind === "crashLoop" && periodMs < 1.8 * timing.downMs) return true;
+      // The masters learn of a crash from the next report.
+      const ageMs = system.leader()?.master.loop.view()?.detector.hosts.get(hostId)?.ageMs ?? 0;
+      if (fault.kind === "crashLoop" && periodMs < 1.8 * timing.downMs && ageMs < 2 * timing.downMs) return true;
       const electionTimeoutMs = 6 * options.rttMs;
       return fault.illMs > electionTimeoutMs + 2 * timing.reportIntervalMs && fault.illMs > periodMs / 2;
     }
@@ -105,11 +108,19 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   const { shardId, spec, operationId } = shard;
   const m = ledger.newest(shardId);
   if (m === undefined) return "it does not exist";
-  if (operationId !== 0) return `operation ${operationId} goes on: ${textOf(m)}`;
-  if (m.voters.size !== spec.voters || m.nonVotings.size !== spec.nonVotings) return `its members are ${textOf(m)}`;
+  // A move behind a thin line may crawl on, because the shard has all its members meanwhile.
+  const operation = system.leader()?.master.store.view().operations.get(operationId);
+  const target = operation?.kind === "move" ? targetOf(operation, "join") : undefined;
+  const isThin = target !== undefined && faults.get(system.numberOf(target.hostId))?.kind === "thinLine";
+  const crawling = isThin && m.nonVotings.has(target.replicaId) ? target.replicaId : undefined;
+  if (operationId !== 0 && crawling === undefined) return `operation ${operationId} goes on: ${textOf(m)}`;
+  const nonVotings = m.nonVotings.size - Number(crawling !== undefined);
+  if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings) return `its members are ${textOf(m)}`;
   for (const [replicaId, hostId] of membersOf(m)) {
+    if (replicaId === crawling) continue;
     const fault = faults.get(system.numberOf(hostId));
-    if (fault !== undefined && mustLeave(system, fault)) return `replica ${replicaId} is on a host with ${fault.kind}`;
+    if (fault !== undefined && mustLeave(system, hostId, fault))
+      return `replica ${replicaId} is on a host with ${fault.kind}`;
     const { sickness } = system.cluster.machine(system.numberOf(hostId));
     if (sickness.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;
     const stats = ledger.stats(hostId, shardId, replicaId);

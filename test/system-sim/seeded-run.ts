@@ -4,7 +4,7 @@
  * calm.ts at the end. With `isLasting` some faults never end, and the condition in lasting.ts takes their place.
  */
 import type { HostListeners } from "../../nodehost/index.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import {
   canBeRelieved,
@@ -276,6 +276,11 @@ export class SystemRun {
     const { world, timing } = system;
     const { drained, sick } = this.nemesis;
     const needs = needed(this, new Set([drained, ...sick, ...(system.sizes?.shortHosts ?? [])]));
+    const failing = new Set<HostId>();
+    const watch = system.cluster.env.timers.every(timing.downMs / 2, () => {
+      for (const host of system.leader()?.master.loop.view()?.detector.hosts.values() ?? [])
+        if (host.fails) failing.add(host.hostId);
+    });
     await this.nemesis.stop();
     const limitMs = 30 * timing.downMs;
     // Masters can see the leftovers of a missing host only after it has returned.
@@ -301,7 +306,8 @@ export class SystemRun {
       // The position of a nearly caught-up member may be reported only every 64 reports; a move may wait for that.
       return quietMs > balanceMs + 10 * timing.reportIntervalMs ? openOperations(this) : "V2: requests go on";
     }, limitMs);
-    const moved = movesFreely ? "" : movedTooMuch(this, needs);
+    watch.cancel();
+    const moved = movesFreely ? "" : movedTooMuch(this, needs, failing);
     const why = whyNotWhole(this) || openOperations(this) || withoutRoom(this) || moved;
     if (why !== "") this.fail(why);
     for (const shardId of this.#living()) {
