@@ -25,9 +25,11 @@ export function noteMissed(witness: TrackedHost, target: TrackedHost, peer: Sile
 
 /**
  * Both ends of a broken link miss each other. The one that more hosts miss is at fault, and of two equal ones always the
- * same, so that one link costs one host.
+ * same, so that one link costs one host. A host that is known to be cut off misses everybody, also if nobody needs it.
  */
 function isWorse(witness: TrackedHost, target: TrackedHost, nowMs: number): boolean {
+  const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
+  if (isSuspect(witness) && !isSuspect(target)) return true;
   const own = witness.accusers(nowMs);
   if (!own.includes(target.hostId)) return false;
   const more = own.length - target.accusers(nowMs).length;

@@ -1,0 +1,22 @@
+/** Tests whom the masters believe when one host misses another. master/plan/lasting.test.ts has the consequences. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { noteMissed } from "./failing.js";
+import { TrackedHost } from "./host.js";
+import { deriveTiming } from "./timing.js";
+
+const TIMING = deriveTiming(10_000);
+const NOW_MS = 20_000;
+
+/** Returns the number of absences that the target has after one accusation. */
+function accuse(isolated: readonly string[]): number {
+  const witness = new TrackedHost("witness", TIMING, 0, 0);
+  const target = new TrackedHost("target", TIMING, 0, 0);
+  for (const host of [witness, target]) if (isolated.includes(host.hostId)) host.setIsolation("no route", 0);
+  noteMissed(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, NOW_MS);
+  return target.lapses.summary(NOW_MS).absences;
+}
+
+test("a host that is cut off does not make a sound one look failing", () => {
+  assert.deepEqual([[], ["witness"], ["target"], ["witness", "target"]].map(accuse), [1, 0, 1, 1]);
+});
