@@ -244,7 +244,8 @@ function whyEndAfterPromotion(
   const added = memberOf(facts, newcomer);
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  if ((operation.kind === "move" || old.leaving) && !added.lost) return fellBehind(running, added);
+  const mayRecover = !added.lost && added.unsound === undefined;
+  if ((operation.kind === "move" || old.leaving) && mayRecover) return fellBehind(running, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 

@@ -189,6 +189,18 @@ for (const [name, order] of Object.entries(UNHURRIED)) {
   });
 }
 
+test("a successor that is cut off after the promotion leaves as soon as its host is failing", () => {
+  const world = ready();
+  drain(world, followers(world)[0] ?? "");
+  const { hostId, replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  world.lose = (what) => what === "request";
+  (world.hosts.get(hostId) ?? assert.fail()).isolatedMs = world.nowMs;
+  world.run(TIMING.suspectMs + 500);
+  world.lose = () => false;
+  assert.ok(world.runUntil(() => shardOf(world).membership.removed.size > 0, 3 * TIMING.downMs));
+  assert.deepEqual([[...shardOf(world).membership.removed], world.violations], [[replicaId], []]);
+});
+
 test("a drained voter stays if its successor dies after the promotion", () => {
   const world = ready();
   const [old = ""] = followers(world);
