@@ -136,6 +136,7 @@ export function openOperations({ system }: CalmSight): string {
 export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined>): ReadonlyMap<ShardId, Need> {
   const { ledger, system } = sight;
   const hosts = system.leader()?.master.store.view().hosts;
+  const nextOperationId = system.leader()?.master.store.view().nextOperationId ?? 0;
   const needs = new Map<ShardId, Need>();
   for (const { shardId, operationId, tombstone } of records(sight) ?? []) {
     const m = ledger.newest(shardId);
@@ -147,7 +148,7 @@ export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined
     });
     const others = [...m.voters.values()].filter((hostId) => troubled.every(([, troubledId]) => troubledId !== hostId));
     const count = troubled.length + (operationId === 0 ? 0 : 1);
-    needs.set(shardId, { before: new Set(m.voters.keys()), count, others });
+    needs.set(shardId, { before: new Set(m.voters.keys()), count, others, nextOperationId });
   }
   return needs;
 }
@@ -157,6 +158,7 @@ export interface Need {
   readonly count: number;
   /** The hosts of the voters that `count` leaves out. */
   readonly others: readonly HostId[];
+  readonly nextOperationId: number;
 }
 
 /**
@@ -173,7 +175,11 @@ export function movedTooMuch(
     // The last answer of the planner module may outlive the faults.
     if (need === undefined || hasPlanner(spec)) continue;
     const onFailing = need.others.filter((hostId) => failing.has(hostId)).length;
-    const count = need.count + onFailing + Math.max(0, spec.voters - need.before.size);
+    // An order that was under way when the faults ended.
+    const ordered = (sight.system.leader()?.master.store.view().history ?? []).filter(
+      (one) => one.shardId === shardId && one.operationId >= need.nextOperationId && one.reason.includes("requested"),
+    );
+    const count = need.count + onFailing + ordered.length + Math.max(0, spec.voters - need.before.size);
     const fresh = [...(sight.ledger.newest(shardId)?.voters.keys() ?? [])].filter((id) => !need.before.has(id));
     if (fresh.length > count) return `V5: shard ${shardId} got ${fresh.length} new voters, ${count} would do`;
   }

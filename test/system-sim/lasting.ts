@@ -111,8 +111,9 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   // A move behind a thin line may crawl on, because the shard has all its members meanwhile.
   const operation = system.leader()?.master.store.view().operations.get(operationId);
   const target = operation?.kind === "move" ? targetOf(operation, "join") : undefined;
-  const isThin = target !== undefined && faults.get(system.numberOf(target.hostId))?.kind === "thinLine";
-  const crawling = isThin && m.nonVotings.has(target.replicaId) ? target.replicaId : undefined;
+  const ends = target === undefined ? [] : [system.numberOf(target.hostId), ledger.leaderOf(shardId) ?? -1];
+  const isThin = ends.some((number) => faults.get(number)?.kind === "thinLine");
+  const crawling = isThin && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;
   if (operationId !== 0 && crawling === undefined) return `operation ${operationId} goes on: ${textOf(m)}`;
   const nonVotings = m.nonVotings.size - Number(crawling !== undefined);
   if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings) return `its members are ${textOf(m)}`;
