@@ -48,7 +48,12 @@ export function judgeLapses(hosts: readonly TrackedHost[], timing: DetectTiming,
   // The hosts of a bad release do not crash in step. Those that have crashed once may be about to do it again.
   const crashed = lapsing.filter(({ lapses }) => nowMs - lapses.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
-  for (const host of lapsing) if (host.lapses.isFailing(nowMs)) host.fail(nowMs);
+  // An isolated host was believed until its isolation was known.
+  const isolated = new Set(lapsing.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
+  for (const host of lapsing.filter(({ lapses }) => lapses.isFailing(nowMs))) {
+    const accusers = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.accusers(nowMs);
+    if (accusers.length === 0 || accusers.some((hostId) => !isolated.has(hostId))) host.fail(nowMs);
+  }
   return [];
 }
 

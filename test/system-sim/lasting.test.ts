@@ -24,6 +24,15 @@ test("V11: shards with a sound quorum come to strength beside faults that stay",
   assert.ok(promised > shards / 2, `${promised} of ${shards} shards`);
 });
 
+test("V11: a repair leaves a failing target for the host of the wiped voter", async () => {
+  const { problem } = await systemRun(71_000_515, { isLasting: true, events: LASTING_EVENTS });
+  assert.equal(problem, "");
+});
+
+test("M7: a host that is cut off does not make its targets failing before its isolation is known", async () => {
+  assert.equal((await systemRun(72_000_411, { events: 10_000 })).problem, "");
+});
+
 /** One shard with some data, and no fault so far. */
 async function begun(given: Partial<SystemOptions>) {
   const calm = { zones: 0, shards: 1, voters: 3, faults: [], goneForever: false, balance: false, rttMs: 200 };

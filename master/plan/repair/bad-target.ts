@@ -10,7 +10,7 @@ import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { type ReaderSlot, readersOf } from "../placement/non-votings.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hasLostData, hostsHolding, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { crashedBy } from "./crash-spread.js";
 import { setbackOf } from "./progress.js";
 
@@ -42,6 +42,8 @@ function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation,
   const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
   const old = facts.members.find(({ replicaId }) => replicaId === targetOf(operation, "remove")?.replicaId);
+  // A member without data can be removed first, and its host can then take the copy.
+  if (!isChoosy && old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up") return true;
   const [taken, staying] = [hostsHolding(ctx, facts), stayingHosts(facts, old)];
   const placement = placeReplica(ctx, {
     shardId,
