@@ -264,10 +264,9 @@ export class TrackedHost {
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
-    const avoided = `it gets no replicas for ${seconds} s more`;
+    const avoided = `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
     const lapses = this.fails(nowMs) ? this.lapseText(nowMs) : "";
-    if (lapses === "") return `failed ${this.#failures} times in a row: ${avoided}`;
-    return `${lapses}, so its leaders and replicas must leave; ${avoided}`;
+    return lapses === "" ? avoided : `${lapses}, so its leaders and replicas must leave; ${avoided}`;
   }
 
   /** Its lapses had a cause outside this host. */

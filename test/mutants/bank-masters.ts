@@ -69,7 +69,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "silent-voter-removed-alone",
     file: "master/plan/repair/operation-steps.ts",
-    find: "return hasLostData(member) ||",
+    find: "return isExpendable(member) ||",
     replace: "return member.lost ||",
     invariant: "a voter whose host may return is removed without a successor (M4)",
     tests: ["master/plan/repair/late-changes.test.ts"],
@@ -109,8 +109,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "zombie-without-hold",
     file: "master/plan/housekeeping.ts",
-    find: "ctx.view.config.timing.zombieHoldMs",
-    replace: "0",
+    find: "const { zombieHoldMs } = config.timing;",
+    replace: "const zombieHoldMs = 0 * config.timing.zombieHoldMs;",
     invariant: "the data of a zombie is removed at once",
     tests: ["master/plan/plan.test.ts"],
   },
