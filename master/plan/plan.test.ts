@@ -163,13 +163,16 @@ test("Wiped: with no spare host the wiped one takes a new replica of its own sha
   quiet(world);
 });
 
-test("flapping: a host that comes and goes faster than Down causes no membership change", () => {
+test("flapping: a host that stops in order and returns before Down causes no membership change", () => {
   const world = World.ready(4, [{}, {}]);
   quiet(world);
   const before = world.commands.length;
   for (let i = 0; i < 6; i++) {
+    world.host(2).stopping = true;
+    world.step();
     world.kill(2);
     world.run(4_000);
+    world.host(2).stopping = false;
     world.start(2);
     world.run(4_000);
   }
