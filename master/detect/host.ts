@@ -290,7 +290,7 @@ export class TrackedHost {
   #flap(nowMs: number): void {
     const timing = this.#timing;
     const wasDown = this.state === "Down" && !this.stopping;
-    if (wasDown && !this.fails(nowMs)) {
+    if (wasDown) {
       this.#failures = this.#failuresWithNext(this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs));
     }
     if (wasDown && this.#failures > 1) {
