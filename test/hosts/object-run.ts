@@ -7,6 +7,7 @@
  * retention have passed, no shard holds more than `EMPTY_BYTES`.
  */
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -58,6 +59,9 @@ function faultsOf(seed: number): readonly ObjectFault[] {
 
 export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunResult> {
   const { seed, strikes = STRIKES, faults = faultsOf(seed) } = options;
+  // The ids of the calls that effects make are in the trace, so they must repeat.
+  let clients = 0;
+  mock.method(crypto, "randomUUID", () => `00000000-0000-4000-8000-${String(++clients).padStart(12, "0")}`);
   const storage = seed % 2 === 1 ? "disk" : "memory";
   const parts = { errands: new Errands(), tills: new Tills(), splits: new SimSplits() };
   const objects = await SimObjects.open(
@@ -70,6 +74,7 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
     () => [],
     (error: unknown) => [errorText(error)],
   );
+  mock.reset();
   for (const { fatal } of objects.cluster.machines) problems.unshift(...fatal.map(errorText));
   const { situations, nemesis } = run;
   const log = [...nemesis.log, ...parts.splits.log].sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
