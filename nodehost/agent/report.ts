@@ -42,7 +42,7 @@ function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
 interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
   readonly objects?: { readonly splits?: SplitObjects } | undefined;
-  readonly heapRoom: { use(): Partial<HostLoad> };
+  readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
 }
 
@@ -111,7 +111,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
       rssBytes: context.env.rssBytes?.() ?? 0,
       writesPerSecond: context.meter.writesPerSecond(clusterInfo),
       ...context.meter.effort(),
-      ...host.heapRoom.use(),
+      ...host.capacity.heap.use(),
     },
   };
 }

@@ -205,7 +205,7 @@ export class RequestExecutor {
     // The masters assign each replica id once, and the fence names this data set. So the replica is new, and the other
     // members need not be asked (IdentityCheck).
     const config: ReplicaConfig = { shardId, replicaId, ...settings, managed: true, assumeNew: true };
-    if (initial.size === 0) host.heapRoom.expect(shardId, replicaId);
+    if (initial.size === 0) host.capacity.heap.expect(shardId, replicaId);
     await host.startApp(initial, initial.size === 0, app, config);
   }
 
@@ -238,7 +238,7 @@ export class RequestExecutor {
       await host.importReplica({ from, replicaId, lineage, members: new Map([[replicaId, identity.hostId]]) });
     }
     if (isUploaded) await host.uploads.remove(shardId);
-    host.heapRoom.expect(shardId, replicaId);
+    host.capacity.heap.expect(shardId, replicaId);
     await host.restartReplica(shardId, replicaId, apps);
   }
 

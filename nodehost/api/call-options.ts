@@ -21,6 +21,6 @@ export interface ReadOptions extends CallOptions {
 export interface ProposalOptions extends CallOptions {
   /** Makes `committed` of the request resolve at the commit, also on a host that was opened without `notifyCommit`. */
   readonly notifyCommit?: boolean;
-  /** The command adds nothing, so it is accepted on a full disk while the log can take it. @internal */
-  readonly usesReserve?: boolean;
+  /** The caller has made sure that the command adds nothing, which its bytes may not show. @internal */
+  readonly onlyDeletes?: boolean;
 }

@@ -371,7 +371,7 @@ export class Calls {
     const request = new RequestState(kind, shardId, deadlineMs, count);
     request.notifyCommit = options?.notifyCommit ?? false;
     request.isRemote = options?.isRemote === true;
-    request.usesReserve = options?.usesReserve === true;
+    request.onlyDeletes = options?.onlyDeletes === true;
     traceRequest(request, this.#env.now);
     if (options?.signal !== undefined) cancelWith(request, options.signal);
     return request;

@@ -777,13 +777,8 @@ export abstract class HostCalls {
   }
 
   /** @internal */
-  get diskRoom(): Parts["engine"]["diskRoom"] {
-    return this.parts.engine.diskRoom;
-  }
-
-  /** @internal */
-  get heapRoom(): Parts["engine"]["heapRoom"] {
-    return this.parts.engine.heapRoom;
+  get capacity(): Parts["engine"]["capacity"] {
+    return this.parts.engine.capacity;
   }
 
   /** @internal */

@@ -38,7 +38,7 @@ export function nodeHostState(parts: Parts, options: HostInfoOptions): NodeHostS
     recoveredSequence: logDb.recovery().walSequence,
     durableSequence: logDb.durableSequence(),
     directoryFault: refusal === undefined ? "" : `${refusal.code}: ${refusal.detail}`,
-    diskFull: engine.diskFull,
+    diskFull: engine.capacity.isDiskFull,
     transport: transport.stats(),
   };
 }

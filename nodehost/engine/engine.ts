@@ -17,6 +17,7 @@ import { Background } from "../rsm/index.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { AbandonedMachines } from "./abandoned-machines.js";
 import { ApplyWatch } from "./apply-watch.js";
+import { Capacity } from "./capacity/capacity.js";
 import { ClientDelay } from "./common/client-delay.js";
 import { LeaderlessShards } from "./common/leaderless.js";
 import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
@@ -25,15 +26,10 @@ import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
-import { CopyRoom } from "./copy-room.js";
-import { FullDisk } from "./disk/full-disk.js";
-import { DiskRoom } from "./disk-room.js";
 import { Drain } from "./drain.js";
 import { Handovers } from "./hand-over.js";
-import { HeapRoom } from "./heap-room.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
-import { LogPressure } from "./log-pressure.js";
 import { Packing } from "./packing.js";
 import { Peers } from "./peers.js";
 import { HostWatch } from "./quiesce/host-watch.js";
@@ -68,13 +64,9 @@ export class Engine {
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
   readonly background: Background;
-  readonly diskRoom: DiskRoom;
-  readonly copyRoom: CopyRoom;
-  readonly heapRoom: HeapRoom;
+  readonly capacity: Capacity;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
-  readonly #pressure: LogPressure;
-  readonly #fullDisk: FullDisk;
   readonly #slowDisk: SlowDisk;
   readonly #applying: ApplyWatch;
   readonly #abandoned: AbandonedMachines;
@@ -120,6 +112,9 @@ export class Engine {
       slowCalls: this.slowCalls,
     };
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
+    const handovers = new Handovers(env.logger, env.now);
+    const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
+    this.capacity = new Capacity({ env, logDb, wal: this.#wal, transport, handovers, replicas: this.#replicas, giveUp });
     this.#ports = {
       env,
       logger: env.logger,
@@ -130,7 +125,8 @@ export class Engine {
       incarnation,
       rttMs,
       beats: this.#turns.beats,
-      handovers: new Handovers(env.logger, env.now),
+      handovers,
+      capacity: this.capacity,
       hosts: this.hosts,
       leaderless: this.#leaderless,
       background: this.background,
@@ -149,32 +145,17 @@ export class Engine {
       send: (target, message, mayWait) => transport.send(target, message, mayWait),
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
-      heapRefusal: (replica, commands) => this.heapRoom.refusalOf(replica, commands),
     };
     this.#applying = new ApplyWatch(this.#ports, this.#replicas);
     this.#abandoned = new AbandonedMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
-    this.diskRoom = new DiskRoom(this.#ports, this.#replicas);
-    const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
-    this.copyRoom = new CopyRoom(giveUp);
-    this.heapRoom = new HeapRoom({ ports: this.#ports, replicas: this.#replicas, giveUp });
-    this.#fullDisk = new FullDisk({ wal: this.#wal, logger: env.logger, metrics: env.metrics });
-    this.#pressure = new LogPressure({
-      logDb,
-      logger: env.logger,
-      now: env.now,
-      replica: (shardId) => this.#replicas.get(shardId),
-      crowded: (crowded) => {
-        this.#wal.crowded = crowded;
-      },
-    });
   }
 
   /** Starts the host's periodic tick. */
   start(): void {
     if (this.#options.refusal !== undefined) this.refuseDirectory(this.#options.refusal);
-    this.heapRoom.start();
+    this.capacity.heap.start();
     this.#ticker = this.#options.env.timers.every(this.#options.rttMs, () => this.#tick());
   }
 
@@ -213,7 +194,7 @@ export class Engine {
       throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", `shard ${shardId}`);
     }
     this.#abandoned.checkClosed(spec.config);
-    const noRoom = this.heapRoom.signalOf(shardId, spec.config.replicaId);
+    const noRoom = this.capacity.heap.signalOf(shardId, spec.config.replicaId);
     const signal = noRoom && spec.signal ? AbortSignal.any([noRoom, spec.signal]) : (noRoom ?? spec.signal);
     return this.#locks.run(shardId, async () => {
       try {
@@ -230,14 +211,14 @@ export class Engine {
         this.#broken.delete(shardId);
         this.#slowDisk.expect(replica);
         this.drain.started(replica);
-        this.heapRoom.started(replica);
+        this.capacity.heap.started(replica);
         this.#peers.started(replica, found, isFirst);
         this.#turns.add(replica);
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {
         const cause: unknown = noRoom?.aborted === true ? noRoom.reason : error;
-        this.heapRoom.ended(shardId);
+        this.capacity.heap.ended(shardId);
         this.#noteDamage(spec, cause);
         throw cause;
       }
@@ -254,15 +235,6 @@ export class Engine {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // A state machine that fails to close is stopped all the same.
     await this.stopReplica(shardId, replicaId).catch(() => {});
-  }
-
-  /** The host refuses writes because a disk is full. */
-  get diskFull(): boolean {
-    return this.isLogFull || this.diskRoom.isOnReserve;
-  }
-
-  get isLogFull(): boolean {
-    return this.#wal.refusesWrites;
   }
 
   /** Counts since the engine was created, and the number of quiesced replicas. */
@@ -287,7 +259,7 @@ export class Engine {
     }
     await this.#locks.run(shardId, async () => {
       this.#replicas.delete(shardId);
-      this.heapRoom.ended(shardId);
+      this.capacity.heap.ended(shardId);
       this.#peers.ended(replica);
       replica.stop(new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`));
       this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
@@ -387,7 +359,7 @@ export class Engine {
   }
 
   onPulse(from: Hello, pulse: HostPulse): void {
-    if (pulse.kind === "heap") this.heapRoom.onPulse(from, pulse);
+    if (pulse.kind === "heap") this.capacity.heap.onPulse(from, pulse);
     else this.hosts.pulse(from, pulse, this.#options.env.now());
     this.#turns.hostsChanged();
   }
@@ -395,7 +367,7 @@ export class Engine {
   onMessages(from: Hello, messages: readonly WireMessage[]): void {
     const nowMs = this.#options.env.now();
     this.hosts.heard(from, nowMs);
-    this.#peers.onMessages(from, this.#pressure.admit(this.#fullDisk.admit(messages)), nowMs);
+    this.#peers.onMessages(from, this.capacity.admit(messages), nowMs);
     this.#turns.hostsChanged();
   }
 
@@ -419,7 +391,7 @@ export class Engine {
     await this.#peers.admitStream(from, header);
     await takeSnapshot(replica, { from, header, chunks }, this.#ports, {
       rate: this.#receiveRate,
-      room: this.copyRoom,
+      room: this.capacity.copies,
     });
   }
 
@@ -510,7 +482,7 @@ export class Engine {
   #shutDown(error: OpError): void {
     this.#closed = true;
     this.#ticker?.cancel();
-    this.heapRoom.stop();
+    this.capacity.heap.stop();
     this.background.stop();
     this.#turns.stop();
     for (const replica of this.#replicas.values()) replica.stop(error);
@@ -524,9 +496,7 @@ export class Engine {
   #tick(): void {
     const nowMs = this.#options.env.now();
     this.#wal.retry();
-    this.#fullDisk.check(this.diskRoom.isOnReserve);
-    this.heapRoom.tick(nowMs);
-    this.#pressure.check();
+    this.capacity.tick(nowMs);
     this.#ports.handovers.check();
     this.#saves.check();
     this.#peers.tick(nowMs);

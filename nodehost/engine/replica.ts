@@ -18,6 +18,7 @@ import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
+import { type Capacity, cannotFollowError } from "./capacity/capacity.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -47,6 +48,7 @@ export interface ReplicaParts {
 export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
   readonly handovers: Handovers;
+  readonly capacity: Capacity;
   /** Adds the replica to the next turn. */
   ready(replica: Replica): void;
   /**
@@ -54,8 +56,6 @@ export interface TurnPorts extends ReplicaPorts {
    * replaced the whole membership.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void;
-  /** The error for these commands if they would add to a heap that is full. */
-  heapRefusal(replica: Replica, commands: readonly Uint8Array[]): OpError | undefined;
 }
 
 /** Passes heartbeats and expired deadlines to the core; see heartbeats.ts. */
@@ -90,8 +90,6 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   trouble: ApplyTrouble | undefined;
   /** Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
-  /** Set by DiskRoom once it has refused a write of this shard to spare the reserve. */
-  isOnReserve = false;
   #isDrained = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
@@ -180,7 +178,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   get waiting(): string {
     if (!this.working) return "";
     if (this.trouble !== undefined) return troubleText(this.trouble);
-    return this.hold || this.#ports.leaderless.why(this) || (this.snapshotter.burden?.why ?? "");
+    return this.hold || this.#ports.leaderless.why(this) || this.#ports.capacity.whyLogGrows(this);
   }
 
   get electionTimeoutMs(): number {
@@ -202,12 +200,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
   get lacksRoom(): boolean {
-    if (this.isOnReserve) return true;
-    return this.#ports.wal.refusesWrites || this.#stateLacksRoom || this.snapshotter.burden?.lacksRoom === true;
+    return this.#ports.capacity.answerOf(this).handover !== "never";
   }
 
   /** True while the state machine cannot follow the log, because it or the snapshot that it needs has no room. */
-  get #stateLacksRoom(): boolean {
+  get isStateStuck(): boolean {
     return this.rsm.lacksRoom || this.snapshotter.refusedIndex > this.raft.commit;
   }
 
@@ -292,13 +289,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const tracker = this.#tracker;
     const refusal =
       witnessRefusal(this.config, type) ??
-      tracker.refusal(commands, request.usesReserve) ??
-      (type === EntryType.Application ? this.#ports.heapRefusal(this, commands) : undefined) ??
-      (this.#stateLacksRoom ? this.#noRoomError() : undefined);
-    if (refusal !== undefined) {
-      if (this.lacksRoom) this.#ports.handovers.begin(this);
-      return refusal;
-    }
+      tracker.refusal(commands) ??
+      this.#ports.capacity.refusal(this, request, type, commands) ??
+      tracker.overload(commands);
+    if (refusal !== undefined) return refusal;
     tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
     this.ready();
     return undefined;
@@ -325,14 +319,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
    * one at once. Reads of what it has go on.
    */
   #refuseStuckReads(): void {
-    const isStuck = this.#stateLacksRoom;
-    if (!isStuck && this.#ports.wal.takesEntries && this.snapshotter.burden?.lacksRoom !== true) return;
-    const reachable = isStuck ? this.rsm.applied : this.raft.status().durable;
-    if (this.#tracker.reads.refuseAbove(reachable, () => this.#noRoomError())) this.#ports.handovers.begin(this);
-  }
-
-  #noRoomError(): OpError {
-    return new OpError("DL_ERR_DISK_FULL", `${this.#name} cannot follow its shard`);
+    const { capacity, handovers } = this.#ports;
+    if (!this.isStateStuck && !capacity.starves(this)) return;
+    const reachable = this.isStateStuck ? this.rsm.applied : this.raft.status().durable;
+    if (this.#tracker.reads.refuseAbove(reachable, () => cannotFollowError(this))) handovers.begin(this);
   }
 
   /** Adds a request that only a leader can serve. The caller must watch its deadline. */
@@ -558,7 +548,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
     // Proposals that followers forward are not refused, and would fill the memory of a leader that cannot store them.
-    if (this.raft.role === "leader" && this.lacksRoom && !this.isOnReserve) this.#ports.handovers.begin(this);
+    if (this.raft.role === "leader" && this.#ports.capacity.answerOf(this).handover === "atOnce")
+      this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
     this.#ports.wal.add(snapshot === undefined ? parts : { ...parts, snapshot }, () => {
       if (!this.#talking) return;

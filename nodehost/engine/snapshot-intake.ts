@@ -9,7 +9,7 @@ import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { RateLimit } from "./common/rate-limit.js";
-import type { CopyRoom } from "./copy-room.js";
+import type { CopyRoom } from "./capacity/copy-room.js";
 import type { Replica } from "./replica.js";
 
 export interface IncomingSnapshot {

@@ -146,17 +146,9 @@ async function watchDirectory(
   const place = { dataDir, walDir };
   const watch = new DirectoryWatch(env, files, { ...place, hasOwnLog: factories?.logDb !== undefined }, fatal.fromLog);
   cleanup.add("watch of the directory", async () => watch.stop());
-  const isLogFull = (): boolean => engine.isLogFull;
-  const reserve = new DiskReserve({
-    env,
-    files,
-    place,
-    isLogFull,
-    onState: (state) => {
-      engine.diskRoom.setState(state);
-      engine.copyRoom.setRoom(state.roomBytes);
-    },
-  });
+  const { capacity } = engine;
+  const isLogFull = (): boolean => capacity.isLogFull;
+  const reserve = new DiskReserve({ env, files, place, isLogFull, onState: (state) => capacity.setDisk(state) });
   cleanup.add("reserve of the disk", () => reserve.close());
   await reserve.look();
 }

@@ -80,7 +80,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const openedMs = env.now();
   const disk = new FullestDisk(files, options);
   const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
-  const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes, heap: host.heapRoom });
+  const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
   if (options.master !== undefined) host.registry = registry;

@@ -30,7 +30,6 @@ import type { CallOptions } from "../api/call-options.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
 import { splitObjects } from "./admin/split-orders.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./calls/rollout.js";
-import { diskPort } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -296,6 +295,9 @@ class HostObjects implements ObjectCalls {
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
+    const session = host.getNoOPSession(shardId);
+    // The log still holds what was deleted from a file that its start has rewritten.
+    if ("rewrite" in machine && machine.rewrite !== undefined) host.capacity.shrinker.request();
     return {
       env: this.#env,
       shardId,
@@ -316,7 +318,11 @@ class HostObjects implements ObjectCalls {
           throw error;
         }
       },
-      ...diskPort(host, shardId, machine),
+      capacity: host.capacity.of(shardId),
+      propose: (entry, timeoutMs, settled, onlyDeletes = false) =>
+        host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),
+      // A request that fails is made again at the next start of the replica.
+      compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
       giveWay: () => host.background.turn(),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),

@@ -1,8 +1,8 @@
 /** The state machines of an `objectApp`. */
 import { LIMITS } from "../../shared/limits.js";
+import type { RewriteQueue } from "../../shared/lmdb/index.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
-import { oneAtATime } from "./disk-port.js";
 import { ObjectMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
 
@@ -28,5 +28,27 @@ export function machinesOf(
       const { DiskObjectMachine } = await import("./state/disk-machine.js");
       return new DiskObjectMachine(replicaId, definitions, { giveWay, cache, inTurn, directory });
     },
+  };
+}
+
+/** @internal */
+export function oneAtATime(): RewriteQueue {
+  let last: Promise<unknown> = Promise.resolve();
+  return (rewrite, signal) => {
+    const before = last;
+    const result = new Promise<void>((resolve) => {
+      const begin = (): void => {
+        signal?.removeEventListener("abort", begin);
+        resolve();
+      };
+      signal?.addEventListener("abort", begin);
+      if (signal?.aborted) begin();
+      void before.then(begin);
+    }).then(rewrite);
+    last = result.then(
+      () => before,
+      () => before,
+    );
+    return result;
   };
 }

@@ -16,8 +16,7 @@ export interface ObjectHost
     | "getShardInfo"
     | "getLeaderId"
     | "background"
-    | "diskRoom"
-    | "heapRoom"
+    | "capacity"
     | "requestSnapshot"
     // Writes and reads
     | "getNoOPSession"

@@ -38,6 +38,7 @@ import {
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
+import { UNLIMITED } from "../../shared/types/capacity.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
@@ -463,6 +464,7 @@ export class TestObjects extends Administration implements ObjectClient {
       shardId: SHARD,
       machine: this.#machine,
       budgets: FIXED_BUDGETS,
+      capacity: UNLIMITED,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.calls.call(call, options) },
       time: () => this.#nowMs,
       level: () => FEATURE_LEVEL,

@@ -54,13 +54,9 @@ export function pageGapOf(bytes: number): number {
 /** The method of a state machine of Drumline that estimates the memory of its data. It must be cheap. */
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 
-/** The method of a state machine of Drumline that tells whether a command may be proposed while a heap is full. */
-export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
-
-/** What the engine may ask a state machine in memory. The machines of applications have neither method. */
+/** What the engine may ask a state machine in memory. The machines of applications lack the method. */
 export interface HeapUser {
   [MEMORY_USE]?(): MachineMemory;
-  [ONLY_DELETES]?(command: Uint8Array): boolean;
 }
 
 /** For example "109 of 128 MiB", in the unit of `--max-old-space-size`. */

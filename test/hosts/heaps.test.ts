@@ -134,7 +134,7 @@ test("decoded objects give their room to the data, and are missing in reports", 
   assert.equal(caches[0]?.bytes, 500 * KB);
   await fill(60);
   assert.ok(shareOf(0) < 0.65, `${shareOf(0)}`);
-  const { heapLiveBytes = 0 } = cluster.host(0).heapRoom.use();
+  const { heapLiveBytes = 0 } = cluster.host(0).capacity.heap.use();
   assert.ok(Math.abs(heapLiveBytes - 100 * KB - heap(0).bytesOf(SHARD)) < 30 * KB, `${heapLiveBytes}`);
   await assert.rejects(fill(200), FULL);
   await world.run(200);
@@ -179,7 +179,7 @@ test("an application's own state machine is warned about and sized, but not refu
   await fill(150);
   assert.ok(shareOf(0) > 0.9);
   assert.ok(warnings[0]?.some((text) => /heap is nearly full/.test(text)));
-  const ratio = cluster.host(0).heapRoom.bytesOf(SHARD) / heap(0).bytesOf(SHARD);
+  const ratio = cluster.host(0).capacity.heap.bytesOf(SHARD) / heap(0).bytesOf(SHARD);
   assert.ok(Math.abs(ratio - 1) < 0.15, `${ratio}`);
 });
 
@@ -208,7 +208,7 @@ for (const [limitKb, fits] of [
     await fill(90);
     const [leader, host] = [cluster.host(0), cluster.host(3)];
     await world.until(leader.syncRequestAddNonVoting(SHARD, 4, cluster.machine(3).address, 0));
-    host.heapRoom.expect(SHARD, 4);
+    host.capacity.heap.expect(SHARD, 4);
     const app = gradual(cluster.appOf(3), cluster);
     await world.until(host.startApp(new Map(), true, app, { shardId: SHARD, replicaId: 4, isNonVoting: true }));
     await world.run(30_000);
@@ -231,7 +231,7 @@ test("a start that restores more than the heap holds is given up, and reported",
   const app = heap(2).holding(kvApp({ giveWay: () => pause(cluster.env.timers, 500) }));
   const start = () => world.until(host.startApp(new Map(), false, app, { shardId: SHARD, replicaId: 3 }));
 
-  host.heapRoom.expect(SHARD, 3);
+  host.capacity.heap.expect(SHARD, 3);
   await assert.rejects(start(), { code: FULL.code, message: /a copy of shard 1 does not fit/ });
   assert.match(host.getNodeHostInfo().clusterInfo[0]?.fault ?? "", /does not fit/);
   // The restart of a member is not expected, and so never refused.

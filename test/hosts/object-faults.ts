@@ -178,7 +178,7 @@ export class ObjectFaults {
       this.#fullHostId = (isOn && machine.host?.hostId) || this.#fullHostId;
       const hello = { hostId: this.#fullHostId, raftAddress: machine.address };
       for (const { host } of cluster.machines)
-        host?.heapRoom.onPulse(hello, { kind: "heap", isFull: isOn, liveBytes: 9, limitBytes: 10 });
+        host?.capacity.heap.onPulse(hello, { kind: "heap", isFull: isOn, liveBytes: 9, limitBytes: 10 });
     }
   }
 

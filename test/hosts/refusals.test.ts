@@ -86,9 +86,9 @@ test("each combination of shortages has its answer", async (t) => {
       snapshotter.relieve = () => Promise.reject(new OpError("DL_ERR_DISK_FULL"));
       snapshotter.refusedIndex = state === "stuck" ? Number.POSITIVE_INFINITY : 0;
     }
-    engine.diskRoom.setState({ reserve, roomBytes: 1e9, logRoomBytes: 1e9 });
+    engine.capacity.setDisk({ reserve, roomBytes: 1e9, logRoomBytes: 1e9 });
     const { hostId, raftAddress } = cluster.host(1);
-    engine.heapRoom.onPulse(
+    engine.capacity.heap.onPulse(
       { hostId, raftAddress },
       { kind: "heap", isFull: heap === "full", liveBytes: 9, limitBytes: 10 },
     );

@@ -7,7 +7,7 @@ import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
-import { addsNothing } from "../../nodehost/objects/run/deletions.js";
+import { ONLY_DELETES } from "../../shared/types/capacity.js";
 import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { ObjectMachine, type ShardMachine } from "../../nodehost/objects/state/machine.js";
@@ -190,13 +190,15 @@ export class ObjectShards {
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
-      disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },
-      logRefusal: () => this.logRefusal,
+      capacity: {
+        accepts: () => (this.isDiskFull ? "deletions" : this.logRefusal === undefined ? "all" : "nothing"),
+        refuse: () => this.logRefusal ?? new OpError("DL_ERR_DISK_FULL"),
+      },
       readPoint: async () => {},
       propose: (cmd, _, settled, onlyDeletes = false) =>
         this.env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
-          if (this.isDiskFull && !onlyDeletes && !addsNothing(cmd))
+          if (this.isDiskFull && !onlyDeletes && !machine[ONLY_DELETES](cmd))
             return settled({ code: "rejected", error: new OpError("DL_ERR_DISK_FULL"), index: 0 });
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);

@@ -77,7 +77,7 @@ export function whyRefusesWrites({ system, ledger }: CalmSight, shardId: ShardId
   if (m === undefined || leader === undefined) return "";
   for (const hostId of [...m.voters.values(), ...m.nonVotings.values()]) {
     const [host, number] = [system.host(hostId), system.numberOf(hostId)];
-    if (host?.heapRoom.use().heapFull === true) return `the heap of host ${number} is full`;
+    if (host?.capacity.heap.use().heapFull === true) return `the heap of host ${number} is full`;
     if (number === leader && hasFullDisk(system, hostId)) return `the disk of its leader's host ${number} is full`;
   }
   return "";

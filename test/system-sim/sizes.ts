@@ -5,7 +5,6 @@
  *
  * Every host could hold all shards. It is short of room while other programs fill its disk, or its application its heap.
  */
-import type { Parts } from "../../nodehost/api/parts.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import type { App } from "../../nodehost/rsm/index.js";
 import type { SimOperation } from "../../nodehost/testkit/files/sim-files.js";
@@ -57,10 +56,8 @@ export function drawSizes({ seed, hosts, downAfterMs }: SystemOptions): Partial<
 
 /** Tells the host how much room it has. Only a host on a real directory looks by itself. */
 export function showDisk(host: NodeHost, { freeBytes, sizeBytes }: DiskSpace): void {
-  const { diskRoom, copyRoom } = (Reflect.get(host, "parts") as Parts).engine;
   const roomBytes = Math.max(0, freeBytes - keptFreeBytes(sizeBytes));
-  diskRoom.setState({ reserve: roomBytes > 0 ? "whole" : "inUse", roomBytes, logRoomBytes: roomBytes });
-  copyRoom.setRoom(roomBytes);
+  host.capacity.setDisk({ reserve: roomBytes > 0 ? "whole" : "inUse", roomBytes, logRoomBytes: roomBytes });
 }
 
 /** The declared bytes on one machine. */

@@ -5,7 +5,8 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
  * command.
  */
-import { MEMORY_USE, type MemoryUse, ONLY_DELETES } from "../../../shared/types/heap.js";
+import { ONLY_DELETES } from "../../../shared/types/capacity.js";
+import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import { decodeKvCommand } from "./kv-codec.js";

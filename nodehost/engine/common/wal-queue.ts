@@ -10,7 +10,7 @@
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
-import type { HasRoom } from "../../logdb/types.js";
+import type { HasRoom, LogRoom } from "../../logdb/types.js";
 
 export interface AppendOptions {
   /** Called instead of `durable` if the append failed for good, or if `refuseWhenFull` applies. */
@@ -196,8 +196,6 @@ export class WalQueue {
   #idle: (() => void)[] = [];
   #failure: { readonly error: unknown } | undefined;
   #diskFull = false;
-  /** Set by LogPressure: the log has too many segments. */
-  crowded = false;
 
   /**
    * `onError` is called once, when an append has failed for any reason other than a full disk. `onSettled` is called
@@ -219,24 +217,8 @@ export class WalQueue {
     return this.#diskFull;
   }
 
-  /**
-   * The host refuses writes because the disk is full. Terms and votes are still written while the log has space
-   * reserved for them.
-   */
-  get refusesWrites(): boolean {
-    return this.#diskFull || (this.#logDb.room?.() ?? "ample") !== "ample";
-  }
-
-  /** False if entries from leaders on other hosts would use up the space reserved for terms and votes. */
-  get takesEntries(): boolean {
-    return !this.#diskFull && this.#logDb.room?.() !== "none";
-  }
-
-  /** The reason for refusing proposals, or undefined. Entries from leaders on other hosts are still appended. */
-  refusal(usesReserve = false): OpError | undefined {
-    if (usesReserve && this.takesEntries) return undefined;
-    if (this.refusesWrites) return new OpError("DL_ERR_DISK_FULL");
-    return this.crowded ? new OpError("DL_ERR_SYSTEM_BUSY", "the log is waiting for free disk space") : undefined;
+  get room(): LogRoom {
+    return this.#diskFull ? "none" : (this.#logDb.room?.() ?? "ample");
   }
 
   /** Queues an update. `durable` is called when it is durable. Nothing is written before `start`. */

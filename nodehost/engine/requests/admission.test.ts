@@ -11,7 +11,7 @@ const WINDOW_MS = 125;
 function replica(perSecond: number, size: number) {
   const proposals = { answered: 0, size: 0 };
   let nowMs = 1_000_000;
-  const admission = new Admission({ proposals, wal: { refusal: () => undefined }, now: () => nowMs });
+  const admission = new Admission({ proposals, now: () => nowMs });
   const turns = (forMs: number): void => {
     for (let i = 0; i < forMs; i++) turn(1, perSecond / 1000);
   };

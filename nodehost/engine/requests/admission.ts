@@ -5,7 +5,6 @@
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { WalQueue } from "../common/wal-queue.js";
 import type { PendingProposals } from "./pending.js";
 
 const WINDOW_MS = 125;
@@ -22,7 +21,6 @@ const OPEN_MIN = 1024;
 
 export interface AdmissionParts {
   readonly proposals: Pick<PendingProposals, "answered" | "size">;
-  readonly wal: Pick<WalQueue, "refusal">;
   readonly now: () => TimeMs;
 }
 
@@ -68,15 +66,8 @@ export class Admission {
    * The reason for refusing these commands, or undefined. `queuedBytes` is the size of those that already wait for the
    * next turn.
    */
-  refusal(commands: readonly Uint8Array[], queuedBytes: number, usesReserve = false): OpError | undefined {
-    for (const command of commands) {
-      if (command.length <= LIMITS.commandBytesMax) continue;
-      const what = `command of ${command.length} bytes, at most ${LIMITS.commandBytesMax}`;
-      return new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
-    }
-    const { proposals, wal, now } = this.#parts;
-    const ofLog = wal.refusal(usesReserve);
-    if (ofLog !== undefined) return ofLog;
+  refusal(commands: readonly Uint8Array[], queuedBytes: number): OpError | undefined {
+    const { proposals, now } = this.#parts;
     if (queuedBytes >= LIMITS.proposalQueueBytesMax) return new OpError("DL_ERR_SYSTEM_BUSY", "the queue is full");
     const { size } = proposals;
     if (size + commands.length > LIMITS.pendingRequestsMax) {

@@ -17,8 +17,8 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   const replica = { shardId: SHARD, replicaId: 1, config: { entryCompression: "none" }, electionTimeoutMs: T } as const;
   const host = { incarnation: 1, notifyCommit: false, builder: new BlockBuilder(), logger: silentLogger };
   const tracker = new RequestTracker(
-    { ...replica, raft, waiting: "", snapshotter: { burden: undefined } },
-    { ...host, env, latency: latencyMeters(noMetrics), wal: { refusal: () => undefined } },
+    { ...replica, raft, waiting: "" },
+    { ...host, env, latency: latencyMeters(noMetrics) },
     NO_REQUESTS,
   );
   const turnMs = net.nowMs;

@@ -15,7 +15,6 @@ import { plainEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { LatencyProbe } from "../common/request-latency.js";
-import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { Admission } from "./admission.js";
 import { LeaderRequests } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
@@ -30,12 +29,10 @@ export interface RequestOwner {
   readonly electionTimeoutMs: number;
   readonly raft: Pick<RaftCore, "propose" | "readIndex" | "term" | "membership">;
   readonly waiting: string;
-  readonly snapshotter: Pick<Snapshotter, "burden">;
 }
 
 interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
   readonly env: Pick<ReplicaPorts["env"], "now">;
-  readonly wal: Pick<ReplicaPorts["wal"], "refusal">;
 }
 
 /** The numbers that pass from one tracker of a replica to the next. */
@@ -82,7 +79,7 @@ export class RequestTracker implements RequestCounts {
     this.droppedReads = counts.droppedReads;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
     this.#handed = new ProposalTerms(nextSequence);
-    this.#admission = new Admission({ proposals: this.proposals, wal: ports.wal, now: ports.env.now });
+    this.#admission = new Admission({ proposals: this.proposals, now: ports.env.now });
   }
 
   get nextSequence(): number {
@@ -126,14 +123,21 @@ export class RequestTracker implements RequestCounts {
     return replicaId === this.#owner.replicaId && incarnation === this.#ports.incarnation;
   }
 
-  /** The reason for refusing these commands, or undefined. */
-  refusal(commands: readonly Uint8Array[], usesReserve = false): OpError | undefined {
-    return (
-      // As with reads, the first proposal of the queue has passed this check.
-      (this.queue.waits ? undefined : this.#dataMissing) ??
-      (usesReserve ? undefined : this.#owner.snapshotter.burden?.refusal) ??
-      this.#admission.refusal(commands, this.queue.bytes, usesReserve)
-    );
+  /** The reason for refusing these commands whatever the load is, or undefined. */
+  refusal(commands: readonly Uint8Array[]): OpError | undefined {
+    // As with reads, the first proposal of the queue has passed this check.
+    const missing = this.queue.waits ? undefined : this.#dataMissing;
+    if (missing !== undefined) return missing;
+    for (const { length } of commands) {
+      if (length <= LIMITS.commandBytesMax) continue;
+      return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `command of ${length} bytes, at most ${LIMITS.commandBytesMax}`);
+    }
+    return undefined;
+  }
+
+  /** The error if these commands could not be answered in time, or undefined. */
+  overload(commands: readonly Uint8Array[]): OpError | undefined {
+    return this.#admission.refusal(commands, this.queue.bytes);
   }
 
   /** The reason for refusing a read, or undefined. */

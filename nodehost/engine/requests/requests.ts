@@ -60,8 +60,8 @@ export class RequestState {
   notifyCommit = false;
   /** @internal The caller can turn to another host, so a stalled replica does not keep it waiting. */
   isRemote = false;
-  /** @internal Its commands add nothing, so they are accepted on a full disk while the log can take them. */
-  usesReserve = false;
+  /** @internal See `ProposalOptions`. */
+  onlyDeletes = false;
   #outcome: RequestResult | undefined;
   /** A list only if there are several listeners, which is rare. */
   #waiting: Listener | Listener[] | undefined;

@@ -27,16 +27,6 @@ export interface SnapshotOptions {
   readonly dropsOlder?: boolean;
 }
 
-/** Why the log of this host cannot shrink. Set on the replica that causes it. */
-export interface LogBurden {
-  /** The reason as text; empty if there is nothing to report. */
-  readonly why: string;
-  /** The error for proposals; undefined if they are accepted. */
-  readonly refusal: OpError | undefined;
-  /** Proposals are refused, and the snapshots fail because their disk is full. */
-  readonly lacksRoom: boolean;
-}
-
 export class Snapshotter {
   readonly #replica: SnapshotOwner;
   readonly #ports: ReplicaPorts;
@@ -53,8 +43,6 @@ export class Snapshotter {
   #markBytes = 0;
   /** The `REPLAY_BYTES` at which the log is next compared with the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
-  /** Set by LogPressure while this replica prevents the host's log from shrinking. */
-  burden: LogBurden | undefined;
   /** Set when the log is first read. A reader's lag is a number of entries, so the rules by size then stay off. */
   hasLogReader = false;
   /** Index of the last snapshot of a leader for which the disk had no room. */

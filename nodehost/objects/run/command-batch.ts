@@ -302,7 +302,7 @@ export function runTask(
   task: Task,
   batch: CommandBatch,
   parts: TaskParts,
-  fullDisk?: Backpressure,
+  untilRoom?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
   const newer = newerReason(batch.machine, task, batch.stored);
@@ -316,7 +316,7 @@ export function runTask(
   const blockReason = (message: Envelope) => courier.blockReason(message, message === reply ? Sender.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
-  if (fullDisk !== undefined && stops("full", workOf(task)) && !batch.onlyDeletes(result)) return fullDisk;
+  if (untilRoom !== undefined && stops("full", workOf(task)) && !batch.onlyDeletes(result)) return untilRoom;
   const answer = batch.keep(result);
   const { id, key, failures } = task;
   const { machine, now } = batch;

@@ -9,7 +9,9 @@ import { EntryKind, LEVEL_4, readKind } from "../state/entry.js";
 import { forgetEntry } from "../state/given-up.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
 import { effectsEntry } from "../state/task-changes.js";
-import { addsNothing } from "./deletions.js";
+import { ONLY_DELETES } from "../../../shared/types/capacity.js";
+
+const addsNothing = (entry: Uint8Array): boolean => new ObjectShards([]).machine(1)[ONLY_DELETES](entry);
 
 const DISK_FULL = { code: "DL_ERR_DISK_FULL", outcome: "rejected" };
 

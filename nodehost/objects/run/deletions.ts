@@ -1,9 +1,6 @@
-/** Says what may be written while the disk is full: commands that only delete, and the entries that keep a shard going. */
-import { EXACT, encodeWith, type Tree, ValueReader } from "../../../shared/objects/value.js";
+/** Says which commands may be written while a disk or a heap is full: those that only delete. */
+import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
-import { OUTCOME_KINDS, readKind } from "../state/entry.js";
-import { ShardMachine } from "../state/machine.js";
-import { type AppliedOutcome, EntryReader, StateChange } from "../state/outcome.js";
 import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
@@ -27,19 +24,4 @@ export function onlyDeletes(result: RunResult, state: Tree | undefined, rows: Ro
 
 function sizeOf(state: Tree): number {
   return encodeWith(state, "state", EXACT).length;
-}
-
-/** True for an entry of upkeep, and for outcomes that do nothing but remove objects. */
-export function addsNothing(entry: Uint8Array): boolean {
-  const r = new ValueReader(entry);
-  const kind = readKind(r);
-  if (!OUTCOME_KINDS.includes(kind)) return ShardMachine.isUpkeep(kind);
-  const outcomes = new EntryReader(r, 0, kind, (type) => type);
-  for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(storesNothing)) return false;
-  return true;
-}
-
-function storesNothing({ stateChange, sent, taskChanges = [], alarmMs }: AppliedOutcome): boolean {
-  const hasTasks = sent.length > 0 || taskChanges.length > 0 || typeof alarmMs === "number";
-  return !hasTasks && (stateChange === StateChange.Removed || stateChange === StateChange.None);
 }

@@ -19,6 +19,7 @@ import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import type { InsideMessage, Message, Origin } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
+import type { Accepts } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -162,13 +163,8 @@ export class Executor {
   #clockMs = 0;
   /** After a slow run, proposed calls do not time out before this time. Their callers would have them run again. */
   #graceEndMs = 0;
-  /** Set during a turn in which the disk has room only for deletions. */
-  #fullDisk: ReplicaPort["disk"];
-  /**
-   * Set during a turn in which the log takes no outcome. Commands are refused before they run, or their retries would
-   * take the processor from the snapshot that frees the log.
-   */
-  #fullLog: OpError | undefined;
+  /** The answer of the host for the present turn. */
+  #accepts: Accepts = "all";
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
     const { election, application, courier, counters } = parts;
@@ -305,9 +301,8 @@ export class Executor {
       }
       return;
     }
-    const { env, disk } = this.#replica;
-    this.#fullDisk = disk?.lacksRoom() === true ? disk : undefined;
-    this.#fullLog = this.#fullDisk === undefined ? this.#replica.logRefusal?.() : undefined;
+    const { env, capacity } = this.#replica;
+    this.#accepts = capacity.accepts();
     const now = shardTime(this.#replica);
     const endMs = env.now() + TURN_MS;
     let groups: Group[] = [];
@@ -455,8 +450,9 @@ export class Executor {
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
-    if (this.#fullLog !== undefined) return this.#fullLog;
-    const { machine, budgets } = this.#replica;
+    const { machine, budgets, capacity } = this.#replica;
+    // Retries that ran the command would take the processor from the snapshot that frees the log.
+    if (this.#accepts === "nothing") return capacity.refuse();
     const { answers, level } = machine;
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
     const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
@@ -472,8 +468,8 @@ export class Executor {
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
     const result = this.#application.run(method, call, batch, this.#sendBlockReason);
-    if (this.#fullDisk !== undefined && stops("full", "command") && !batch.onlyDeletes(result))
-      return void this.#settle(pending, this.#fullDisk.refuse());
+    if (this.#accepts === "deletions" && stops("full", "command") && !batch.onlyDeletes(result))
+      return void this.#settle(pending, this.#replica.capacity.refuse());
     const answer = batch.keep(result);
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
@@ -485,11 +481,11 @@ export class Executor {
     this.#courier.blockReason(message, Sender.Caller);
 
   readonly #untilRoom: Backpressure = () =>
-    this.#replica.disk?.lacksRoom() === true ? this.#replica.disk.refuse().message : undefined;
+    this.#replica.capacity.accepts() === "deletions" ? this.#replica.capacity.refuse().message : undefined;
 
   /** Undefined if the task must wait for room. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
-    const ended = runTask(task, batch, this.#parts, this.#fullDisk && this.#untilRoom);
+    const ended = runTask(task, batch, this.#parts, this.#accepts === "deletions" ? this.#untilRoom : undefined);
     if (typeof ended !== "function") return ended;
     this.#blocked.set(task, ended);
     return undefined;
@@ -517,7 +513,7 @@ export class Executor {
       }
     };
     const entry = encodeEntry(timeMs, outcomes);
-    const onlyDeletes = this.#fullDisk !== undefined;
+    const onlyDeletes = this.#accepts === "deletions";
     if (hasBlocked) {
       this.#graceEndMs = nowMs + OWN_REQUEST.timeoutMs;
       const proposal = { entry, timeoutMs: endMs - nowMs, onlyDeletes, isClosed: () => this.#isClosed };

@@ -3,6 +3,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
+import type { ShardCapacity } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
@@ -55,11 +56,8 @@ export interface ReplicaPort {
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
   /** True if this replica of the shard was removed from its members, and so never runs again. */
   wasRemoved(replicaId: number): boolean;
-  /** While `lacksRoom`, only deletions are proposed. `refuse` returns the error for all else. Undefined without a disk. */
-  readonly disk?: { lacksRoom(): boolean; refuse(): OpError };
-  /** The error that `propose` would end with, because the shard fills the log. Undefined without a disk. */
-  logRefusal?(): OpError | undefined;
-  /** `onlyDeletes`: the disk lacks room, and the caller has made sure that the entry may be written all the same. */
+  readonly capacity: ShardCapacity;
+  /** `onlyDeletes`: the replica accepts only deletions, and the caller has made sure that the entry adds nothing. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
   compact?(): void;

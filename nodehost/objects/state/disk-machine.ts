@@ -8,6 +8,7 @@
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
 import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
@@ -64,8 +65,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#disk?.rewrite;
   }
 
-  /** True if its file takes more changes without growing. */
-  get hasFreePages(): boolean {
+  override [HAS_FREE_PAGES](): boolean {
     return this.#mirror !== undefined && this.#disk?.hasFreePages === true;
   }
 

@@ -18,6 +18,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { HAS_FREE_PAGES, ONLY_DELETES } from "../../../shared/types/capacity.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
@@ -52,7 +53,7 @@ import { fireNamed } from "./expiry.js";
 import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
-import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
+import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange, storesNothing } from "./outcome.js";
 import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
@@ -342,9 +343,18 @@ export abstract class ShardMachine {
     Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
   });
 
-  /** True if a full disk takes entries of this kind. */
-  static isUpkeep(kind: number): boolean {
-    return ShardMachine.#ENTRIES[kind]?.isUpkeep === true;
+  /** True for an entry of upkeep, and for outcomes that do nothing but remove objects. */
+  [ONLY_DELETES](entry: Uint8Array): boolean {
+    const r = new ValueReader(entry);
+    const kind = readKind(r);
+    if (!OUTCOME_KINDS.includes(kind)) return ShardMachine.#ENTRIES[kind]?.isUpkeep === true;
+    const outcomes = new EntryReader(r, 0, kind, (type) => type);
+    for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(storesNothing)) return false;
+    return true;
+  }
+
+  [HAS_FREE_PAGES](): boolean {
+    return false;
   }
 
   #apply({ index, cmd }: SmEntry): Result {

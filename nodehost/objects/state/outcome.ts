@@ -264,3 +264,9 @@ export interface Binding {
   /** The answer is never confirmed and stays for minutes, as for an Idempotency-Key. */
   readonly isKeyed: boolean;
 }
+
+/** True for an outcome that does nothing, or only removes its object. */
+export function storesNothing({ stateChange, sent, taskChanges = [], alarmMs }: AppliedOutcome): boolean {
+  const hasTasks = sent.length > 0 || taskChanges.length > 0 || typeof alarmMs === "number";
+  return !hasTasks && (stateChange === StateChange.Removed || stateChange === StateChange.None);
+}

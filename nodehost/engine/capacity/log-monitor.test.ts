@@ -5,21 +5,19 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import { silentLogger } from "../../shared/env/env.js";
-import { isOpError } from "../../shared/errors.js";
-import { createRealFiles } from "../../shared/files/real-files.js";
-import { LIMITS } from "../../shared/limits.js";
-import { APPS, Hosts, KV, kvPut, SHARD } from "../../test/kit/hosts.js";
-import { tempDir } from "../../test/kit/temp.js";
-import { eventually } from "../../test/kit/wait.js";
-import type { LogDbFactory } from "../api/options.js";
-import { noOpSession, type Result, type StateMachine } from "../index.js";
-import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
-import { openWalLogDb } from "../logdb/wal-open.js";
-import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
-import { WalQueue } from "./common/wal-queue.js";
-import { LogPressure } from "./log-pressure.js";
-import { Admission } from "./requests/admission.js";
+import { silentLogger } from "../../../shared/env/env.js";
+import { isOpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { APPS, Hosts, KV, kvPut, SHARD } from "../../../test/kit/hosts.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { eventually } from "../../../test/kit/wait.js";
+import type { LogDbFactory } from "../../api/options.js";
+import { noOpSession, type Result, type StateMachine } from "../../index.js";
+import { lmdbCheckpointFactory } from "../../logdb/lmdb-checkpoint.js";
+import { openWalLogDb } from "../../logdb/wal-open.js";
+import { createMemoryLogDb, MemoryLogStore } from "../../testkit/logdb/memory-logdb.js";
+import { LogMonitor } from "./log-monitor.js";
 
 const SEGMENT_BYTES = 1024 * 1024;
 
@@ -85,7 +83,7 @@ test("a shard with failing snapshots is refused and named when it fills the log;
   assert.match(refusal.message, /shard 2 fills the log of this host; its snapshots fail: .*cannot encode the state/);
   assert.match(host.getShardInfo(2).waiting, /writes are refused.*cannot encode the state/);
   assert.match(host.stats(2).waiting, /writes are refused/);
-  assert.deepEqual([host.diskRoom.logRefusal(2)?.message, host.diskRoom.logRefusal(1)], [refusal.message, undefined]);
+  assert.deepEqual([host.capacity.of(2).refuse().message, host.capacity.of(1).accepts()], [refusal.message, "all"]);
 
   const written = (): number => host.getNodeHostInfo({ skipLogInfo: true }).log.bytesWritten;
   const before = written();
@@ -161,7 +159,6 @@ class Sink implements StateMachine {
 }
 
 test("a log with far too many segments accepts no proposals until there is space", () => {
-  const reported: boolean[] = [];
   const state: { segments: number } = { segments: LIMITS.logSegmentsBusy };
   const metrics = () => ({
     appends: 0,
@@ -172,25 +169,11 @@ test("a log with far too many segments accepts no proposals until there is space
     writeMs: 0,
   });
   const logDb = Object.assign(createMemoryLogDb({ store: new MemoryLogStore() }), { metrics, pinning: () => [] });
-  const pressure = new LogPressure({
-    logDb,
-    logger: silentLogger,
-    now: () => 0,
-    replica: () => undefined,
-    crowded: (c) => reported.push(c),
-  });
-  const look = (segments: number): void => {
+  const monitor = new LogMonitor({ logDb, logger: silentLogger, now: () => 0, replica: () => undefined });
+  const isShortAt = (segments: number): boolean => {
     state.segments = segments;
-    pressure.check();
+    monitor.check();
+    return monitor.isShort;
   };
-  look(LIMITS.logSegmentsBusy);
-  look(LIMITS.logSegmentsBusy + 1);
-  look(LIMITS.logSegmentsBusy);
-  assert.deepEqual(reported, [false, true, false]);
-
-  const queue = new WalQueue(logDb, () => undefined);
-  assert.equal(queue.refusal(), undefined);
-  queue.crowded = true;
-  const proposals = { answered: 0, size: 0 };
-  assert.equal(new Admission({ proposals, wal: queue, now: () => 0 }).refusal([], 0)?.code, "DL_ERR_SYSTEM_BUSY");
+  assert.deepEqual([0, 1, 0].map((more) => isShortAt(LIMITS.logSegmentsBusy + more)), [false, true, false]);
 });

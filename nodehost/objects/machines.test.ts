@@ -12,7 +12,7 @@ import { kvDiskApp } from "../apps/index.js";
 import { NodeHost } from "../index.js";
 import { objectApp } from "../objects.js";
 import type { App } from "../rsm/index.js";
-import { oneAtATime } from "./disk-port.js";
+import { oneAtATime } from "./machines.js";
 
 const Note = defineObject("note", { initial: () => ({}), commands: {} });
 const APPS = [objectApp("notes", [Note], { storage: "disk" }), kvDiskApp()];

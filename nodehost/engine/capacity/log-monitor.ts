@@ -3,15 +3,15 @@
  * take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, those
  * above their fair share accept no proposals.
  */
-import type { Logger } from "../../shared/env/env.js";
-import { errorText, isDiskFull, isOpError, OpError } from "../../shared/errors.js";
-import { LIMITS } from "../../shared/limits.js";
-import type { WireMessage } from "../../shared/raft/message.js";
-import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import type { LogDb, ReplicaKey } from "../logdb/port.js";
-import type { HasUse, LogUse } from "../logdb/types.js";
-import { bringsEntries } from "./disk/full-disk.js";
-import type { Replica } from "./replica.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { LogDb, ReplicaKey } from "../../logdb/port.js";
+import type { HasUse, LogUse } from "../../logdb/types.js";
+import type { Replica } from "../replica.js";
+import type { Shortage } from "./answer.js";
 
 /** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
 const AT_ONCE = 2 * LIMITS.snapshotSavesBudget;
@@ -29,13 +29,11 @@ interface Failure {
   readonly retryAtMs: TimeMs;
 }
 
-export interface LogPressurePorts {
+export interface LogMonitorPorts {
   readonly logDb: LogDb & HasUse;
   readonly logger: Logger;
   readonly now: () => TimeMs;
   readonly replica: (shardId: ShardId) => Replica | undefined;
-  /** Called at each check. True if no replica may accept proposals until the log has shrunk. */
-  readonly crowded: (crowded: boolean) => void;
 }
 
 /**
@@ -46,63 +44,82 @@ export interface LogPressurePorts {
  *
  * All proposals of the host are refused only if the log is long although little of it is still needed.
  */
-export class LogPressure {
-  readonly #ports: LogPressurePorts;
+export class LogMonitor {
+  readonly #ports: LogMonitorPorts;
   readonly #relieving = new Set<Replica>();
   readonly #failures = new Map<Replica, Failure>();
-  /** Replicas above their share of the log. They accept no proposals. */
+  /** Replicas above their share of the log, and those among them that are far above it. */
   #heavy: ReadonlySet<Replica> = new Set();
-  /** Shards whose replica here is far above its share. It also accepts no entries from leaders on other hosts. */
-  #overfull: ReadonlySet<ShardId> = new Set();
+  #overfull: ReadonlySet<Replica> = new Set();
+  #isCrowded = false;
   /** Replicas with entries in the oldest segment at the last look, which have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
-  constructor(ports: LogPressurePorts) {
+  constructor(ports: LogMonitorPorts) {
     this.#ports = ports;
+  }
+
+  /** False if no replica has a shortage of the log. */
+  get isShort(): boolean {
+    return this.#isCrowded || this.#heavy.size > 0;
   }
 
   /** Called on the host's tick. */
   check(): void {
-    const { logDb, crowded } = this.#ports;
+    const { logDb } = this.#ports;
     const { segments } = logDb.metrics();
     if (segments <= LIMITS.logSegmentsMax) {
-      crowded(false);
+      this.#isCrowded = false;
       this.#waiting = [];
       this.#share(undefined);
-      this.#forget();
+      this.#failures.clear();
       return;
     }
     const use = logDb.use?.();
-    crowded(segments > LIMITS.logSegmentsBusy && (use === undefined || use.neededBytes < use.bytes * NEEDED_PART));
+    const isMostlyDead = use === undefined || use.neededBytes < use.bytes * NEEDED_PART;
+    this.#isCrowded = segments > LIMITS.logSegmentsBusy && isMostlyDead;
     this.#share(use);
     if (this.#waiting.length === 0 && this.#relieving.size === 0) this.#waiting = [...logDb.pinning()];
     this.#next();
   }
 
-  /**
-   * Removes the messages that the replicas here must not receive. To their leaders these look lost; later they send a
-   * snapshot.
-   */
-  admit(messages: readonly WireMessage[]): readonly WireMessage[] {
-    if (this.#overfull.size === 0) return messages;
-    return messages.filter((message) => !this.#overfull.has(message.shardId) || !bringsEntries(message));
+  /** The caller owns the list. */
+  shortagesOf(replica: Replica): readonly Shortage[] {
+    if (!this.isShort) return NONE;
+    const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : NONE;
+    if (!this.#heavy.has(replica)) return ofHost;
+    const shortages = pushed(ofHost, this.#overfull.has(replica) ? "overfillsLog" : "fillsLog");
+    return this.#failures.get(replica)?.isFull === true ? pushed(shortages, "snapshotRefused") : shortages;
+  }
+
+  /** The error for the writes of a replica that has a shortage of the log. */
+  errorOf(replica: Replica): OpError {
+    const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
+    return new OpError("DL_ERR_SYSTEM_BUSY", this.#heavy.has(replica) ? what : "the log is waiting for free disk space");
+  }
+
+  /** Why the replica keeps the log from shrinking; empty if it does not. */
+  why(replica: Replica): string {
+    if (this.#heavy.has(replica)) return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
+    return this.#failures.has(replica) ? `the log of this host grows; ${this.#causeOf(replica)}` : "";
+  }
+
+  #causeOf(replica: Replica): string {
+    const failure = this.#failures.get(replica);
+    return failure === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${failure.error}`;
   }
 
   #share(use: LogUse | undefined): void {
     const large = this.#above(use, LIMITS.logSegmentsPinned);
     for (const { snapshotter } of large) snapshotter.unpin("the log of this host is nearly full");
     const heavy = large.size === 0 ? large : this.#above(use, LIMITS.logSegmentsLive);
-    const overfull = heavy.size === 0 ? heavy : this.#above(use, LIMITS.logSegmentsLiveMax);
-    this.#overfull = new Set([...overfull].map(({ shardId }) => shardId));
+    this.#overfull = heavy.size === 0 ? heavy : this.#above(use, LIMITS.logSegmentsLiveMax);
     const before = this.#heavy;
     this.#heavy = heavy;
-    for (const replica of before) if (!heavy.has(replica)) this.#blame(replica);
     for (const replica of heavy) {
       if (before.has(replica)) continue;
-      this.#blame(replica);
-      const { shardId, replicaId, snapshotter } = replica;
-      const why = snapshotter.burden?.why;
-      this.#ports.logger.warn({ shardId, replicaId, why }, "a shard fills the log: its writes are refused");
+      const fields = { shardId: replica.shardId, replicaId: replica.replicaId, why: this.why(replica) };
+      this.#ports.logger.warn(fields, "a shard fills the log: its writes are refused");
     }
   }
 
@@ -117,13 +134,13 @@ export class LogPressure {
     const total = sizes.reduce((sum, size) => sum + size, 0);
     const share = fairShare(sizes, total / excess);
     for (const holder of holders) {
-      const replica = holder.liveBytes > share ? this.#running(holder) : undefined;
+      const replica = holder.liveBytes > share ? this.running(holder) : undefined;
       if (replica !== undefined) above.add(replica);
     }
     return above;
   }
 
-  #running({ shardId, replicaId }: ReplicaKey): Replica | undefined {
+  running({ shardId, replicaId }: ReplicaKey): Replica | undefined {
     const replica = this.#ports.replica(shardId);
     return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
   }
@@ -132,7 +149,7 @@ export class LogPressure {
     while (this.#relieving.size < AT_ONCE) {
       const key = this.#waiting.shift();
       if (key === undefined) return;
-      const replica = this.#running(key);
+      const replica = this.running(key);
       if (replica !== undefined) this.#relieve(replica);
     }
   }
@@ -169,32 +186,6 @@ export class LogPressure {
       const { shardId, replicaId } = replica;
       this.#ports.logger.warn({ shardId, replicaId, error }, "making room in the log failed");
     }
-    if (before?.error !== error) this.#blame(replica);
-  }
-
-  #forget(): void {
-    const replicas = [...this.#failures.keys()];
-    this.#failures.clear();
-    for (const replica of replicas) this.#blame(replica);
-  }
-
-  /**
-   * Sets or clears `snapshotter.burden`: why the replica keeps the log from shrinking, and the error for its writes.
-   */
-  #blame(replica: Replica): void {
-    const { shardId, snapshotter } = replica;
-    const isHeavy = this.#heavy.has(replica);
-    const { error, isFull = false } = this.#failures.get(replica) ?? {};
-    if (!isHeavy && error === undefined) {
-      snapshotter.burden = undefined;
-      return;
-    }
-    const cause = error === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${error}`;
-    const effect = isHeavy ? "writes are refused, as it fills the log of this host" : "the log of this host grows";
-    const refusal = isHeavy
-      ? new OpError("DL_ERR_SYSTEM_BUSY", `shard ${shardId} fills the log of this host; ${cause}`)
-      : undefined;
-    snapshotter.burden = { why: `${effect}; ${cause}`, refusal, lacksRoom: isHeavy && isFull };
   }
 }
 

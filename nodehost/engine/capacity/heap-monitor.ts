@@ -8,23 +8,22 @@
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or held up. Only new writes are refused, and new replicas that have no vote yet.
  */
-import type { Gauge, Heap, TimerHandle } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
-import type { HeapPulse } from "../../shared/raft/pulse.js";
-import type { HostLoad } from "../../shared/types/control.js";
+import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
+import type { HeapPulse } from "../../../shared/raft/pulse.js";
+import type { HostLoad } from "../../../shared/types/control.js";
 import {
   type DecodedCache,
   HEAP_SHARES,
   type HeapUser,
   heapText,
   MEMORY_USE,
-  ONLY_DELETES,
-} from "../../shared/types/heap.js";
-import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
-import { membersOf, roleOf } from "../../shared/types/membership.js";
-import { type Hello, WIRE_VERSION_05 } from "../transport/port.js";
+} from "../../../shared/types/heap.js";
+import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
+import { membersOf, roleOf } from "../../../shared/types/membership.js";
+import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
 import { ProcessMemory } from "./process-memory.js";
-import type { Replica, TurnPorts } from "./replica.js";
+import type { Replica, TurnPorts } from "../replica.js";
 
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
 
@@ -72,17 +71,26 @@ interface Data {
   readonly outsideBytes: number;
 }
 
-export interface HeapRoomOptions {
-  readonly ports: Pick<TurnPorts, "env" | "transport">;
+/** A host whose heap or memory is full. */
+export interface FullHost {
+  /** A peer does not say which of its limits it has reached, and counts as "heap". */
+  readonly limit: Limit;
+  /** Empty for this host. */
+  readonly peerId: HostId;
+  /** Shared, because tasks that wait ask for it again and again. */
+  readonly error: OpError;
+}
+
+export interface HeapMonitorParts extends Pick<TurnPorts, "env" | "transport"> {
   readonly replicas: ReadonlyMap<ShardId, Replica>;
   /** Stops a new replica, and reports it with this error as its fault. */
   readonly giveUp: (replica: Replica, error: OpError) => void;
 }
 
-export class HeapRoom {
+export class HeapMonitor {
   /** 0 if the heap is not known, as on simulated time. */
   readonly limitBytes: number;
-  readonly #options: HeapRoomOptions;
+  readonly #parts: HeapMonitorParts;
   readonly #heap: Heap | undefined;
   readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
   /** The heap before any replica ran. */
@@ -91,7 +99,7 @@ export class HeapRoom {
   readonly #caches = new Set<DecodedCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
   /** By host id, and by address. */
-  readonly #fullPeers = new Map<Target, { readonly error: OpError; readonly untilMs: TimeMs }>();
+  readonly #fullPeers = new Map<Target, FullHost & { readonly untilMs: TimeMs }>();
   #collections: TimerHandle | undefined;
   /** The last measurement, with the gaps in pages and without decoded objects. */
   #liveBytes: number;
@@ -100,17 +108,17 @@ export class HeapRoom {
   readonly #opaqueBytes = new WeakMap<Replica, number>();
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Set while this heap is full. Tasks that wait ask for it again and again. */
-  #refusal: OpError | undefined;
+  /** Set while this host is full. */
+  #full: FullHost | undefined;
   readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
   readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
   #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
   #toldMs: TimeMs = Number.NEGATIVE_INFINITY;
   #wasFullMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: HeapRoomOptions) {
-    const { heap, metrics } = options.ports.env;
-    this.#options = options;
+  constructor(parts: HeapMonitorParts) {
+    const { heap, metrics } = parts.env;
+    this.#parts = parts;
     this.#heap = heap;
     this.limitBytes = Math.floor(heap?.limitBytes() ?? 0);
     this.#baseBytes = heap?.usedBytes?.() ?? 0;
@@ -140,35 +148,27 @@ export class HeapRoom {
 
   // Writes.
 
-  /** The error for writes that do more than delete, while the heap of any member with data is full. */
-  refusal(shardId: ShardId): OpError | undefined {
-    if (this.#refusal === undefined && this.#fullPeers.size === 0) return undefined;
-    const replica = this.#options.replicas.get(shardId);
-    if (replica === undefined || userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
-    if (this.#refusal !== undefined) return this.#refusal;
+  /** Any member with data whose heap is full. Undefined for a state machine that cannot tell what its commands do. */
+  fullOf(replica: Replica): FullHost | undefined {
+    if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
+    if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
+    if (this.#full !== undefined) return this.#full;
     const { voters, nonVotings } = replica.raft.membership;
     for (const target of [...voters.values(), ...nonVotings.values()]) {
-      const peer = this.#fullPeers.get(this.#options.ports.transport.hostAt(target) ?? target);
-      if (peer !== undefined) return peer.error;
+      const peer = this.#fullPeers.get(this.#parts.transport.hostAt(target) ?? target);
+      if (peer !== undefined) return peer;
     }
     return undefined;
-  }
-
-  /** Like `refusal`, for a state machine that can tell what its commands do. */
-  refusalOf(replica: Replica, commands: readonly Uint8Array[]): OpError | undefined {
-    const refusal = this.refusal(replica.shardId);
-    const user = refusal && userOf(replica);
-    return user && commands.some((command) => user[ONLY_DELETES]?.(command) === false) ? refusal : undefined;
   }
 
   onPulse(
     { hostId, raftAddress }: Pick<Hello, "hostId" | "raftAddress">,
     { isFull, liveBytes, limitBytes }: HeapPulse,
   ): void {
-    const untilMs = this.#options.ports.env.now() + PEER_FULL_MS;
+    const untilMs = this.#parts.env.now() + PEER_FULL_MS;
     const error = refusalBy(`the host at ${raftAddress}`, heapText(liveBytes, limitBytes), RAISE.either);
     for (const target of [hostId, raftAddress]) {
-      if (isFull) this.#fullPeers.set(target, { error, untilMs });
+      if (isFull) this.#fullPeers.set(target, { limit: "heap", peerId: hostId, error, untilMs });
       else this.#fullPeers.delete(target);
     }
   }
@@ -206,14 +206,14 @@ export class HeapRoom {
   #giveUpNewest(limit: Limit, isToBlame: (replica: Replica | undefined, expected: NewReplica) => boolean): boolean {
     for (const [shardId, expected] of [...this.#newReplicas].reverse()) {
       const { replicaId, start } = expected;
-      const replica = this.#options.replicas.get(shardId);
+      const replica = this.#parts.replicas.get(shardId);
       if (!isToBlame(replica, expected)) continue;
       const what = `a copy of shard ${shardId} does not fit (${heapText(...this.#figuresOf(limit))})`;
       const error = new OpError("DL_ERR_HEAP_FULL", `${what}: ${RAISE[limit]}, or add a host`);
-      this.#options.ports.env.logger.warn({ shardId, replicaId, error: error.message }, "a new replica is given up");
+      this.#parts.env.logger.warn({ shardId, replicaId, error: error.message }, "a new replica is given up");
       this.#newReplicas.delete(shardId);
       if (replica === undefined) start.abort(error);
-      else this.#options.giveUp(replica, error);
+      else this.#parts.giveUp(replica, error);
       return true;
     }
     return false;
@@ -222,7 +222,7 @@ export class HeapRoom {
   /** A replica that has applied its own addition has the data, and may be promoted at any time. */
   #forgetMembers(): void {
     for (const shardId of this.#newReplicas.keys()) {
-      const replica = this.#options.replicas.get(shardId);
+      const replica = this.#parts.replicas.get(shardId);
       if (replica === undefined || replica.isRestoring) continue;
       const isMember = roleOf(replica.rsm.membership, replica.replicaId) !== undefined;
       if (isMember || userOf(replica) === undefined) this.#newReplicas.delete(shardId);
@@ -239,13 +239,13 @@ export class HeapRoom {
       heapLiveBytes: this.#estimate(data),
       heapLimitBytes: this.limitBytes,
       heapDataBytes: data.bytes,
-      heapFull: this.#refusal !== undefined,
+      heapFull: this.#full !== undefined,
     };
   }
 
   /** Estimates what a replica of the shard takes of a heap; 0 if it takes none, or that is not known. */
   bytesOf(shardId: ShardId): number {
-    const replica = this.#heap && this.#options.replicas.get(shardId);
+    const replica = this.#heap && this.#parts.replicas.get(shardId);
     return replica === undefined ? 0 : (ownBytesOf(replica) ?? this.#opaqueBytesOf(replica));
   }
 
@@ -254,7 +254,7 @@ export class HeapRoom {
     if (nowMs - this.#lookedMs < LOOK_MS) return;
     this.#lookedMs = nowMs;
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
-    if (this.#refusal !== undefined) this.#wasFullMs = nowMs;
+    if (this.#full !== undefined) this.#wasFullMs = nowMs;
     // Pulses may be lost, so the end is repeated as well.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
@@ -283,7 +283,7 @@ export class HeapRoom {
     const takenBytes = Math.max(usedBytes, Math.min(usedBytes + data.gapBytes, this.#pageBytes()));
     this.#liveBytes = Math.max(takenBytes - cacheBytes, Math.min(takenBytes, this.#baseBytes + data.ownBytes));
     this.#dataBytes = data.bytes;
-    this.#collectedMs = this.#options.ports.env.now();
+    this.#collectedMs = this.#parts.env.now();
     this.#gauges?.ratio.set(this.#liveBytes / this.limitBytes);
     this.#limitCaches(this.#liveBytes);
     this.#warn("heap");
@@ -312,16 +312,17 @@ export class HeapRoom {
     this.#hasWarned[limit] = usedBytes >= (HEAP_SHARES.nearlyFull - (hasWarned ? WARNING_GAP : 0)) * limitBytes;
     if (hasWarned || !this.#hasWarned[limit]) return;
     const fields = { [limit]: heapText(usedBytes, limitBytes) };
-    this.#options.ports.env.logger.warn(fields, `the ${limit} is nearly full: ${waysOut(RAISE[limit])}`);
+    this.#parts.env.logger.warn(fields, `the ${limit} is nearly full: ${waysOut(RAISE[limit])}`);
   }
 
   #setFull(limit: Limit, isFull: boolean): void {
     if (isFull === this.#isFull[limit]) return;
-    const { logger } = this.#options.ports.env;
+    const { logger } = this.#parts.env;
     const fields = { [limit]: heapText(...this.#figuresOf(limit)) };
     this.#isFull[limit] = isFull;
     const reached = this.#reached;
-    this.#refusal = reached && refusalBy("this host", heapText(...this.#figuresOf(reached)), RAISE[reached]);
+    const error = reached && refusalBy("this host", heapText(...this.#figuresOf(reached)), RAISE[reached]);
+    this.#full = reached && error && { limit: reached, peerId: "", error };
     this.#gauges?.full.set(Number(reached !== undefined));
     if (isFull)
       logger.warn({ ...fields, code: "DL_ERR_HEAP_FULL" }, `the ${limit} is full: shards in memory only delete`);
@@ -367,7 +368,7 @@ export class HeapRoom {
 
   /** Divides what is neither the runtime's nor Drumline's among the applications' state machines, by their sizes. */
   #shareOut(liveBytes: number): void {
-    const opaque = [...this.#options.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
+    const opaque = [...this.#parts.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
     const size = opaque.reduce((sum, replica) => sum + snapshotSizeOf(replica), 0);
     if (size === 0) return;
     const { ownBytes, gapBytes } = this.#sum();
@@ -384,7 +385,7 @@ export class HeapRoom {
 
   #sum(): Data {
     const sum = { bytes: 0, ownBytes: 0, gapBytes: 0, outsideBytes: 0 };
-    for (const replica of this.#options.replicas.values()) {
+    for (const replica of this.#parts.replicas.values()) {
       const user = userOf(replica);
       const use = user?.[MEMORY_USE]?.();
       if (use === undefined) {
@@ -401,12 +402,12 @@ export class HeapRoom {
 
   /** Hosts before 0.5 would close the connection on this pulse, so they are not told. */
   #tell(): void {
-    const { transport, env } = this.#options.ports;
+    const { transport, env } = this.#parts;
     const [liveBytes, limitBytes] = this.#figuresOf(this.#reached ?? "heap");
-    const isFull = this.#refusal !== undefined;
+    const isFull = this.#full !== undefined;
     const pulse: HeapPulse = { kind: "heap", isFull, liveBytes: Math.round(liveBytes), limitBytes };
     const targets = new Set<Target>();
-    for (const { raft, replicaId } of this.#options.replicas.values()) {
+    for (const { raft, replicaId } of this.#parts.replicas.values()) {
       for (const [id, target] of membersOf(raft.membership)) if (id !== replicaId) targets.add(target);
     }
     for (const target of targets) {

@@ -1,7 +1,7 @@
 /** Max-min fairness: sizes that fit stay as they are, and only the largest ones are cut. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fairShare } from "./log-pressure.js";
+import { fairShare } from "./log-monitor.js";
 
 test("one large replica among small ones is the only one above its share", () => {
   assert.equal(fairShare([1, 700, 2, 3], 640), 634);

@@ -4,9 +4,9 @@
  *
  * Invariant: only a replica that has acknowledged nothing is given up. It cannot have been promoted, so no quorum needs it.
  */
-import { bytesText } from "../../shared/codec/size-text.js";
-import { OpError } from "../../shared/errors.js";
-import type { Replica } from "./replica.js";
+import { bytesText } from "../../../shared/codec/size-text.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Replica } from "../replica.js";
 
 /** What a copy leaves for the log and for clients, unless the copy itself is smaller. */
 const MARGIN_BYTES = 4 * 1024 * 1024;

@@ -3,10 +3,11 @@
  * hundreds of MiB, which must not be the reason why a disk is full.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { errorText } from "../../../shared/errors.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
 import type { DiskState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { CanShrink, HasUse } from "../../logdb/types.js";
+import type { Replica } from "../replica.js";
 
 const MIB = 1024 * 1024;
 /** A segment takes at most this share of the room that the log could have. */
@@ -23,14 +24,14 @@ const RETRY_MS = 3_000;
 export interface LogShrinkerPorts {
   readonly env: Pick<Env, "now" | "logger">;
   readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & HasUse & CanShrink;
-  /** Takes a snapshot of the replica and drops its entries. Undefined if it does not run. */
-  relieve(key: ReplicaKey): Promise<void> | undefined;
+  running(key: ReplicaKey): Replica | undefined;
 }
 
 export class LogShrinker {
   readonly #ports: LogShrinkerPorts;
   #isRequested = false;
   #isRunning = false;
+  #isOnReserve = false;
   #nextMs = 0;
   /** The log and its room at the start of the last round. Without a change, the next one would end in the same way. */
   #last = { sequence: -1, roomBytes: 0 };
@@ -48,6 +49,7 @@ export class LogShrinker {
   /** Called after each look at the disk. */
   check({ reserve, logRoomBytes }: DiskState): void {
     const { env, logDb } = this.#ports;
+    this.#isOnReserve = reserve !== "whole";
     const { diskBytes } = logDb.metrics();
     const share = 2 ** Math.floor(Math.log2((logRoomBytes + diskBytes) * SEGMENT_SHARE));
     const segmentBytes = Math.max(SEGMENT_BYTES_MIN, share);
@@ -57,7 +59,7 @@ export class LogShrinker {
     this.#isRequested = false;
     const isTight = diskBytes > logRoomBytes && diskBytes > SEGMENTS_MIN * segmentBytes;
     // On the reserve even a short log is compacted: only a snapshot frees the room of what was deleted in memory.
-    const isShort = isTight || reserve !== "whole";
+    const isShort = isTight || this.#isOnReserve;
     const sequence = logDb.durableSequence();
     const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;
     if (!isRequested && !(isShort && hasChanged)) return;
@@ -66,7 +68,7 @@ export class LogShrinker {
   }
 
   async #run(segmentBytes: number): Promise<void> {
-    const { env, logDb, relieve } = this.#ports;
+    const { env, logDb } = this.#ports;
     const startMs = env.now();
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
@@ -74,7 +76,7 @@ export class LogShrinker {
     // First, so that the records of the snapshots go to a segment that stays.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
-      if (holder.liveBytes > 0) await relieve(holder)?.catch(note);
+      if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);
     await logDb.shrink?.(segmentBytes).catch(note);
     this.#isRunning = false;
     const pauseMs = PAUSE_FACTOR * (env.now() - startMs);
@@ -82,5 +84,16 @@ export class LogShrinker {
     const error = errors.length === 0 ? "" : errorText(errors[0]);
     if (error !== "" && this.#lastError === "") env.logger.warn({ error }, "the log cannot give its space back yet");
     this.#lastError = error;
+  }
+
+  /** Takes a snapshot of the replica and drops its entries. Undefined if it does not run. */
+  #relieve(key: ReplicaKey): Promise<void> | undefined {
+    const snapshotter = this.#ports.running(key)?.snapshotter;
+    snapshotter?.unpin("the disk of this host needs the room");
+    return snapshotter?.relieve(this.#isOnReserve).catch((error: unknown) => {
+      // Another snapshot is being saved, or nothing was applied yet. The next round finds what is left.
+      if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))
+        throw error;
+    });
   }
 }

@@ -2,8 +2,8 @@
  * Judges whether the Uint8Arrays of shards bring the process near the memory of its container or machine. Their bytes
  * lie outside of V8's heap, so its limit does not bound them.
  */
-import type { Heap } from "../../shared/env/env.js";
-import { HEAP_SHARES } from "../../shared/types/heap.js";
+import type { Heap } from "../../../shared/env/env.js";
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
 
 /** With a smaller share of the memory, those bytes are not what fills it, and refusing them would not save the process. */
 const OUTSIDE_SHARE = 0.1;

@@ -1,0 +1,82 @@
+/**
+ * One table that says whether a replica may write, for each shortage of its host. The monitors in this folder only
+ * measure. Proposals, the gate of objects, handovers, the intake of entries and reports all read this answer.
+ *
+ * The strictest row decides, and among equals the first. One exception: objects that may only delete do so however long
+ * the log is, because deleting is the way out.
+ */
+import type { Accepts, RefusalCause } from "../../../shared/types/capacity.js";
+
+/** Objects can tell deletions from other writes, also on a full disk. All other entries count as "others". */
+export type Writer = "objects" | "others";
+
+/**
+ * "atOnce": the leader looks for a voter with room whenever it has work, and no replica takes a leadership.
+ * "paced": the same, but only after a write was refused, and with pauses in which deletions go on.
+ */
+export type Handover = "never" | "atOnce" | "paced";
+
+interface Row extends Record<Writer, Accepts> {
+  readonly cause: RefusalCause;
+  readonly handover: Handover;
+  /** False if entries from a leader on another host are dropped. */
+  readonly takesEntries: boolean;
+}
+
+function row(cause: RefusalCause, objects: Accepts, others: Accepts, handover: Handover, takesEntries = true): Row {
+  return { cause, objects, others, handover, takesEntries };
+}
+
+// biome-ignore format: the columns are aligned
+export const SHORTAGES = {
+  //                    cause     objects      others       handover  takes entries
+  // The replica keeps more than its share of a long log, or far more.
+  fillsLog:         row("log",    "nothing",   "nothing",   "never"),
+  overfillsLog:     row("log",    "nothing",   "nothing",   "never",  false),
+  // The disk of the log has space only for terms and votes.
+  logFull:          row("disk",   "nothing",   "nothing",   "atOnce", false),
+  // On any member with data. Only Drumline's own machines in memory have these two.
+  heapFull:         row("heap",   "deletions", "deletions", "never"),
+  memoryFull:       row("memory", "deletions", "deletions", "never"),
+  // The log has space only for the entries under way.
+  logShort:         row("disk",   "deletions", "nothing",   "atOnce"),
+  // The host lives on the reserve of its disk, and the file of the machine has no free pages.
+  onReserve:        row("disk",   "deletions", "all",       "paced"),
+  // The replica fills the log, because the disk has no space for its snapshot.
+  snapshotRefused:  row("disk",   "deletions", "nothing",   "atOnce"),
+  // The log is long although little of it is needed: compaction does not keep up.
+  logCrowded:       row("log",    "nothing",   "nothing",   "never"),
+  // The state machine, or the snapshot that it needs, has no space.
+  stateStuck:       row("disk",   "nothing",   "nothing",   "atOnce"),
+} as const;
+
+export type Shortage = keyof typeof SHORTAGES;
+
+export interface Answer {
+  readonly accepts: Accepts;
+  /** The row that decides. Undefined if all writes are accepted. */
+  readonly shortage: Shortage | undefined;
+  readonly handover: Handover;
+  readonly takesEntries: boolean;
+}
+
+const ACCEPTS_ALL: Answer = { accepts: "all", shortage: undefined, handover: "never", takesEntries: true };
+const ORDER = Object.keys(SHORTAGES) as Shortage[];
+
+/** `hasRefused`: the replica has refused a write of objects since its disk is full. */
+export function answerOf(shortages: readonly Shortage[], writer: Writer, hasRefused: boolean): Answer {
+  if (shortages.length === 0) return ACCEPTS_ALL;
+  const present = ORDER.filter((shortage) => shortages.includes(shortage));
+  const rows = present.map((shortage) => SHORTAGES[shortage]);
+  const serious = present.filter((shortage) => SHORTAGES[shortage].cause !== "log");
+  const deciding = writer === "objects" && serious.length > 0 ? serious : present;
+  const first = (accepts: Accepts) => deciding.find((shortage) => SHORTAGES[shortage][writer] === accepts);
+  const shortage = first("nothing") ?? first("deletions");
+  const has = (handover: Handover): boolean => rows.some((one) => one.handover === handover);
+  return {
+    accepts: shortage === undefined ? "all" : SHORTAGES[shortage][writer],
+    shortage,
+    handover: hasRefused && has("paced") ? "paced" : has("atOnce") ? "atOnce" : "never",
+    takesEntries: rows.every(({ takesEntries }) => takesEntries),
+  };
+}

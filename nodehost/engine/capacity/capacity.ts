@@ -1,0 +1,233 @@
+/**
+ * The one owner of the question whether a replica may write. It collects the shortages of a replica from the monitors,
+ * asks the table (answer.ts), and carries the answer out: errors for callers, handovers, and dropped entries.
+ *
+ * Invariant: the answer decides only what is proposed. Replicas with different disks and heaps apply the same entries.
+ */
+import { defined } from "../../../shared/assert.js";
+import type { Gauge } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
+import { pushed } from "../../../shared/lazy-list.js";
+import { EntryType } from "../../../shared/raft/block.js";
+import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
+import { type DeletingMachine, HAS_FREE_PAGES, ONLY_DELETES, type ShardCapacity } from "../../../shared/types/capacity.js";
+import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
+import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { Replica, TurnPorts } from "../replica.js";
+import type { RequestState } from "../requests/requests.js";
+import { type Answer, answerOf, SHORTAGES, type Shortage, type Writer } from "./answer.js";
+import { CopyRoom } from "./copy-room.js";
+import { HeapMonitor } from "./heap-monitor.js";
+import { LogMonitor } from "./log-monitor.js";
+import { LogShrinker } from "./log-shrinker.js";
+
+/**
+ * Election timeouts between two paced handovers. A leader takes no entry during an attempt, so without a pause nothing
+ * could be deleted when all disks are full.
+ */
+const HANDOVER_PAUSE = 5;
+/** The first entry of a leader's term is always accepted, because nothing can be committed or read without it. */
+const FIRST_ENTRY_BYTES_MAX = 4096;
+
+export interface CapacityParts extends Pick<TurnPorts, "env" | "logDb" | "wal" | "transport" | "handovers"> {
+  readonly replicas: ReadonlyMap<ShardId, Replica>;
+  /** Stops a new replica that does not fit, and reports it with this error as its fault. */
+  readonly giveUp: (replica: Replica, error: OpError) => void;
+}
+
+export class Capacity {
+  readonly heap: HeapMonitor;
+  readonly copies: CopyRoom;
+  readonly shrinker: LogShrinker;
+  readonly #parts: CapacityParts;
+  readonly #log: LogMonitor;
+  readonly #diskGauge: Gauge;
+  #wasDiskFull = false;
+  #reserve: ReserveState = "whole";
+  /** The replicas that have refused a write of objects since the disk is full, and the time of their next handover. */
+  readonly #refusing = new Map<Replica, TimeMs>();
+  /** The last error of that kind is reused, because every waiting task asks again and again. */
+  #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
+
+  constructor(parts: CapacityParts) {
+    const { env, logDb, replicas } = parts;
+    this.#parts = parts;
+    this.heap = new HeapMonitor(parts);
+    this.copies = new CopyRoom(parts.giveUp);
+    this.#log = new LogMonitor({ logDb, logger: env.logger, now: env.now, replica: (shardId) => replicas.get(shardId) });
+    this.shrinker = new LogShrinker({ env, logDb, running: (key) => this.#log.running(key) });
+    this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while writes are refused because the disk is full");
+    this.#diskGauge.set(0);
+  }
+
+  /** The log refuses proposals, because its disk is full. */
+  get isLogFull(): boolean {
+    return this.#parts.wal.room !== "ample";
+  }
+
+  get isDiskFull(): boolean {
+    return this.isLogFull || this.#reserve !== "whole";
+  }
+
+  /** Called after each poll of the disk. */
+  setDisk(state: DiskState): void {
+    if (state.reserve === "whole" && this.#reserve !== "whole") this.#refusing.clear();
+    this.#reserve = state.reserve;
+    for (const replica of this.#refusing.keys()) {
+      if (!replica.working || !replica.lacksRoom) this.#refusing.delete(replica);
+    }
+    this.shrinker.check(state);
+    this.copies.setRoom(state.roomBytes);
+  }
+
+  /** Called on the host's tick. */
+  tick(nowMs: TimeMs): void {
+    this.#reportDisk();
+    this.heap.tick(nowMs);
+    this.#log.check();
+  }
+
+  answerOf(replica: Replica, writer = writerOf(replica)): Answer {
+    const shortages = this.#shortagesOf(replica);
+    return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
+  }
+
+  /** For the replica that runs now. Without one, a proposal gets a better error. */
+  of(shardId: ShardId): ShardCapacity {
+    const replica = this.#parts.replicas.get(shardId);
+    return {
+      accepts: () => {
+        const { accepts, shortage } = replica === undefined ? { accepts: "all" as const, shortage: undefined } : this.answerOf(replica);
+        if (shortage === "logCrowded") return "all";
+        return accepts === "nothing" && shortage !== undefined && SHORTAGES[shortage].cause === "disk" ? "deletions" : accepts;
+      },
+      refuse: () => this.refuse(defined(replica, "the replica that refuses")),
+    };
+  }
+
+  /** Why the replica keeps the log from shrinking; empty if it does not. */
+  whyLogGrows(replica: Replica): string {
+    return this.#log.why(replica);
+  }
+
+  /** The error for these commands, or undefined if they may be proposed. */
+  refusal(replica: Replica, request: RequestState, type: EntryType, commands: readonly Uint8Array[]): OpError | undefined {
+    const isCommand = type === EntryType.Application;
+    const writer = isCommand ? writerOf(replica) : "others";
+    const { accepts, shortage } = this.answerOf(replica, writer);
+    if (accepts === "all") return undefined;
+    const adds = isCommand && !request.onlyDeletes && addsData(replica, commands);
+    if (accepts === "deletions" && !adds) return undefined;
+    if (adds && writer === "objects" && SHORTAGES[defined(shortage, "x")].cause !== "log") return this.refuse(replica);
+    if (replica.lacksRoom) this.#parts.handovers.begin(replica);
+    return (adds && shortage === "stateStuck" && this.heap.fullOf(replica)?.error) || this.#errorOf(replica, defined(shortage, "x"));
+  }
+
+  /** Returns the error for a write that the answer does not accept. A leader looks for a voter with room. */
+  refuse(replica: Replica): OpError {
+    const { env, handovers } = this.#parts;
+    const shortage = defined(this.answerOf(replica).shortage, "the shortage of a refused write");
+    if (SHORTAGES[shortage].cause === "log") return this.#errorOf(replica, shortage);
+    const heap = this.heap.fullOf(replica);
+    if (heap !== undefined) return heap.error;
+    if (env.now() >= (this.#refusing.get(replica) ?? 0)) {
+      this.#refusing.set(replica, env.now() + HANDOVER_PAUSE * replica.electionTimeoutMs);
+      handovers.begin(replica);
+    }
+    return this.#onlyDeletionsError(replica);
+  }
+
+  /** True if a full disk keeps entries from the replica. */
+  starves(replica: Replica): boolean {
+    return this.#shortagesOf(replica).some((one) => one === "logFull" || one === "snapshotRefused");
+  }
+
+  /** Removes the messages whose entries are not taken. To their leaders these look lost, and are sent again. */
+  admit(messages: readonly WireMessage[]): readonly WireMessage[] {
+    const { wal, replicas } = this.#parts;
+    if (wal.room === "ample" && !this.#log.isShort) return messages;
+    return messages.filter((message) => {
+      const replica = bringsEntries(message) ? replicas.get(message.shardId) : undefined;
+      return replica === undefined || this.answerOf(replica).takesEntries;
+    });
+  }
+
+  /** Runs for every proposal, so it allocates nothing while there is no shortage. */
+  #shortagesOf(replica: Replica): readonly Shortage[] {
+    let shortages = this.#log.shortagesOf(replica);
+    const { room } = this.#parts.wal;
+    if (room !== "ample") shortages = pushed(shortages, room === "none" ? "logFull" : "logShort");
+    if (this.#reserve !== "whole" && this.#needsReserve(replica)) shortages = pushed(shortages, "onReserve");
+    if (replica.isStateStuck) shortages = pushed(shortages, "stateStuck");
+    const full = this.heap.fullOf(replica);
+    return full === undefined ? shortages : pushed(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
+  }
+
+  #needsReserve(replica: Replica): boolean {
+    const hasFreePages = machineOf(replica)[HAS_FREE_PAGES]?.();
+    return hasFreePages !== undefined && (this.#reserve === "low" || !hasFreePages);
+  }
+
+  #errorOf(replica: Replica, shortage: Shortage): OpError {
+    switch (shortage) {
+      case "fillsLog":
+      case "overfillsLog":
+      case "logCrowded":
+        return this.#log.errorOf(replica);
+      case "heapFull":
+      case "memoryFull":
+        return defined(this.heap.fullOf(replica), "a full heap").error;
+      case "stateStuck":
+        return cannotFollowError(replica);
+      default:
+        return new OpError("DL_ERR_DISK_FULL");
+    }
+  }
+
+  #onlyDeletionsError({ shardId }: Replica): OpError {
+    if (this.#onlyDeletions?.shardId !== shardId) {
+      const what = `shard ${shardId} takes only commands that delete rows or remove objects, and add nothing`;
+      this.#onlyDeletions = { shardId, error: new OpError("DL_ERR_DISK_FULL", what) };
+    }
+    return this.#onlyDeletions.error;
+  }
+
+  #reportDisk(): void {
+    const { isDiskFull } = this;
+    if (isDiskFull === this.#wasDiskFull) return;
+    const { logger } = this.#parts.env;
+    this.#wasDiskFull = isDiskFull;
+    this.#diskGauge.set(Number(isDiskFull));
+    if (isDiskFull)
+      logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is free space");
+    else logger.info({}, "the disk has free space again: writes resume");
+  }
+}
+
+export function cannotFollowError({ shardId, replicaId }: Replica): OpError {
+  return new OpError("DL_ERR_DISK_FULL", `shard ${shardId} replica ${replicaId} cannot follow its shard`);
+}
+
+const NO_MACHINE: DeletingMachine = {};
+
+function machineOf({ rsm }: Replica): DeletingMachine {
+  return rsm.machine ?? NO_MACHINE;
+}
+
+function writerOf(replica: Replica): Writer {
+  return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
+}
+
+function addsData(replica: Replica, commands: readonly Uint8Array[]): boolean {
+  const machine = machineOf(replica);
+  return commands.some((command) => machine[ONLY_DELETES]?.(command) === false);
+}
+
+/** True if the message contains more than the first entry of a term. */
+function bringsEntries(message: WireMessage): boolean {
+  if (message.type !== MessageType.Replicate) return false;
+  const [first] = message.blocks;
+  if (first === undefined) return false;
+  const beginsTerm = first.term === message.term && message.prevTerm < message.term;
+  return !beginsTerm || message.blocks.reduce((sum, { bytes }) => sum + bytes.length, 0) > FIRST_ENTRY_BYTES_MAX;
+}
