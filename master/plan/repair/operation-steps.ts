@@ -236,7 +236,7 @@ function whyEndAfterPromotion(
   newcomer: ReplicaPlace,
   victim: ReplicaPlace | undefined,
 ): End | undefined {
-  const { facts, operation } = running;
+  const { ctx, facts, operation } = running;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   if (old === undefined) return undefined;
   const trouble = inTrouble(facts, newcomer, victim);
@@ -244,7 +244,7 @@ function whyEndAfterPromotion(
   const added = memberOf(facts, newcomer);
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  const mayRecover = !added.lost && added.unsound === undefined;
+  const mayRecover = !added.lost && added.unsound === undefined && whyHostLost(ctx, newcomer) === undefined;
   if ((operation.kind === "move" || old.leaving) && mayRecover) return fellBehind(running, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }

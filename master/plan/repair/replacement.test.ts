@@ -106,6 +106,21 @@ test("a lost voter stays while its successor is not live", () => {
   settled(world);
 });
 
+test("a move ends when the host of its new voter stays away from NATS, and the old voter stays", () => {
+  const world = ready();
+  const [from = ""] = followers(world);
+  open(world, "move", from);
+  const operation = reach(world, "remove");
+  const { hostId } = targetOf(operation, "join") ?? assert.fail();
+  world.lose = (what) => what === "request";
+  world.host(Number(hostId.slice(1))).linked = false;
+  world.run(TIMING.suspectMs + 500);
+  world.lose = () => false;
+  world.run(2 * TIMING.downMs);
+  assert.ok(!world.state.operations.has(operation.operationId));
+  assert.deepEqual([followers(world).length, followers(world).includes(from)], [2, true]);
+});
+
 test("a replacement can be canceled until the lost voter is removed", () => {
   const world = ready();
   kill(world, followers(world)[0]);
