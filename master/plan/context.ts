@@ -11,6 +11,7 @@ import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
 import { Copies } from "./repair/copies.js";
+import { standsStill } from "./shard-status.js";
 import type { PlanMemory, PlanView } from "./types.js";
 import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
@@ -79,6 +80,7 @@ export class PlanContext {
   #count(operation: Operation): void {
     this.noteSteps(operation);
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
+    if (this.#isParked(operation)) return;
     const joins = targetOf(operation, "join");
     if (joins !== undefined) bump(this.#incoming, joins.hostId);
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
@@ -91,6 +93,19 @@ export class PlanContext {
     }
     const leaves = targetOf(operation, "remove");
     if (leaves !== undefined && joins !== undefined) this.#noteMove(leaves.hostId, joins.hostId);
+  }
+
+  /**
+   * True if the operation has stood at a step for `downMs` without copying, as when its shard has lost its quorum. It
+   * then takes no place in the limits, or a few such shards would stop all repairs.
+   */
+  #isParked({ operationId, shardId, step, steps }: Operation): boolean {
+    const { db, config } = this.view;
+    const [shard, leader] = [db.shards.get(shardId), this.current.leaderOf(shardId)];
+    const isLed = leader !== undefined && !standsStill({ trouble: leader.info.trouble });
+    const isCopy = steps[step]?.kind === "catchUp" || steps[step]?.kind === "join";
+    if (steps[step]?.kind === "goOnAlone" || (isCopy && isLed && shard && !this.holdOf(shard))) return false;
+    return this.held(`parked.${operationId}.${step}`, config.timing.downMs);
   }
 
   /** Parsed placement rules of a spec. Rules that cannot be parsed are ignored. */

@@ -43,6 +43,26 @@ test("a host gets four large copies at a time, and small ones pass them", () => 
   assert.deepEqual(world.violations, []);
 });
 
+test("the repair of a shard that has lost its quorum leaves its place in the limits to others", () => {
+  const world = World.ready(6, many(6));
+  world.balanceUntilMs = 0;
+  world.commit({ kind: "setLimits", limits: { ...world.state.limits, repairsMax: 1 } });
+  world.lose = (what) => what === "request";
+  world.kill(1);
+  assert.ok(world.runUntil(() => world.state.operations.size > 0, LONG_MS));
+  const [first] = world.state.operations.values();
+  const hostsOf = (shardId = 0) => [...(world.shards.get(shardId)?.membership.voters.values() ?? [])];
+  const second = hostsOf(first?.shardId).find((hostId) => hostId !== "h1") ?? assert.fail();
+  const repairable = [...world.shards.keys()].filter(
+    (id) => hostsOf(id).includes("h1") !== hostsOf(id).includes(second),
+  );
+  world.kill(Number(second.slice(1)));
+  world.lose = () => false;
+  assert.ok(repairable.length > 0);
+  assert.ok(world.runUntil(() => repairable.every((shardId) => world.isWhole(shardId)), LONG_MS));
+  assert.ok(world.state.operations.has(first?.operationId ?? 0));
+});
+
 test("a shard stays large while it elects a leader", () => {
   const world = sized(4, 1, [LARGE]);
   const shard = world.shards.get(1) ?? assert.fail();
