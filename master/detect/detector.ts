@@ -437,7 +437,9 @@ export class FailureDetector {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      if (registered === undefined || registered.removed || host.stopping || !this.#fresh(host)) continue;
+      // A master that does not lead knows no registrations. It must still not believe what an isolated host says of others.
+      const isMember = registered === undefined ? !this.#leading : !registered.removed;
+      if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
     }
     for (const caller of hosts.values()) {

@@ -58,3 +58,10 @@ test("a shard that cannot start, or lacks a member, because of such hosts says s
     /cannot start yet .*replica \d on h\d: its peers cannot reach it/,
   );
 });
+
+test("a master that does not lead knows an isolated host, too, so that it does not believe its accusations", () => {
+  const world = World.ready(4);
+  isolate(world, 4);
+  world.run(2 * TIMING.reachMs);
+  assert.equal(world.master(1).detector.view().hosts.get("h4")?.state, "Isolated");
+});

@@ -318,3 +318,19 @@ test("a new replica that lacks a few large entries for long is not promoted, and
   assert.ok(runWith(world, [target.fault], 6 * D, () => world.whole) <= 6 * D);
   assert.equal(holds(world, target.host()), false);
 });
+
+test("a host that answers without NATS loses a member that its leader misses, but not while it is only starting", () => {
+  const world = ready(5, 1);
+  const { membership, leader } = world.shards.get(1) ?? assert.fail();
+  const [, hostId = ""] = [...membership.voters].find(([replicaId]) => replicaId !== leader) ?? [];
+  const host = numberOf(hostId);
+  world.host(host).linked = false;
+  for (const replica of world.replicasOn(world.host(host))) replica.running = false;
+  world.run(2 * D);
+  const { dataSetId } = world.host(host);
+  const answer = () => world.master().detector.onInquiry(hostId, { kind: "answered", dataSetId, replicas: new Map() });
+  const isLeaving = (): boolean => opened(world).some(({ reason }) => reason.includes("does not catch up"));
+  runWith(world, [answer], D / 2);
+  assert.equal(isLeaving(), false);
+  assert.ok(runWith(world, [answer], D, isLeaving) <= D);
+});

@@ -205,12 +205,13 @@ function isBehind(around: Around, { replicaId, hostId }: Member, lag: "none" | "
 
 /**
  * True if the leader has long missed its member on a host that runs without NATS. Such a host is never Down, and cannot
- * be told to start the replica.
+ * be told to start the replica. A host that is starting also answers before it reports, so a moment is not enough.
  */
 function isStranded(ctx: PlanContext, hostId: HostId, progress: MemberProgress | undefined): boolean {
   const host = ctx.host(hostId);
   if (host?.inquiry?.kind !== "answered" || ctx.view.detector.failingAlike !== undefined) return false;
-  return Math.min(host.ageMs, progress?.silentMs ?? 0) >= ctx.view.config.timing.downMs;
+  const { downMs } = ctx.view.config.timing;
+  return ctx.held(`answers.${hostId}`, downMs) && (progress?.silentMs ?? 0) >= downMs;
 }
 
 /** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */
