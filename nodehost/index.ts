@@ -13,6 +13,7 @@ export {
 export { LIMITS } from "../shared/limits.js";
 export { type Entry as LogEntry, type EntrySession, EntryType } from "../shared/raft/block.js";
 export type { CertificateFiles, MutualTls } from "../shared/tls/index.js";
+export type { WriteRefusal } from "../shared/types/capacity.js";
 export type {
   ClusterInfo,
   HostRequest,

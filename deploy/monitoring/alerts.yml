@@ -29,8 +29,8 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} shards refuse writes, because a disk or a heap is full"
-          runbook: "RUNBOOK.md#room-is-short"
+          summary: "{{ $value }} shards refuse writes, because a log, a disk, a heap or memory is full"
+          runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineRoomShort
         expr: max(max_over_time(drumline_master_room_short[5m])) > 0
         for: 15m
@@ -260,21 +260,21 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its disk is full"
-          runbook: "RUNBOOK.md#a-disk-is-full"
+          runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineHeapNearlyFull
         expr: max_over_time(drumline_heap_live_ratio[5m]) >= 0.7
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the heap of {{ $labels.instance }} is live"
-          runbook: "RUNBOOK.md#a-heap-is-full"
+          runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineHeapFull
         expr: max_over_time(drumline_heap_full[1m]) > 0
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "The shards in memory of {{ $labels.instance }} refuse writes because its heap is full"
-          runbook: "RUNBOOK.md#a-heap-is-full"
+          runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(drumline_wal_write_seconds_bucket[5m]))) > 0.1
         for: 15m

@@ -54,7 +54,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   const found = view && plan && shardFindings({ view, plan });
   set(
     "shards_refusing_writes",
-    "Shards that refuse writes, as a disk or a heap is full",
+    "Shards that refuse writes, as a log, a disk, a heap or memory is full",
     found?.shardsRefusingWrites ?? 0,
   );
   set(

@@ -159,3 +159,16 @@ test("a changed load is reported once, and makes no shard worth a look of the pl
   }
   assert.equal(image.hasChanged, false);
 });
+
+test("a change that the checksums do not cover is sent until a master has replied", () => {
+  const maker = new DeltaMaker(INTERVAL_MS);
+  const refusal = { accepts: "nothing", cause: "log", peerId: "", takesEntries: true } as const;
+  // The buckets take turns, and this shard's does not come up.
+  const shardId = [1, 2, 3].find((id) => bucketOf(id) > 8) ?? assert.fail();
+  const report = (more: Partial<ClusterInfo>) => ({ ...info(HOST, 1), clusterInfo: [replica(shardId, 1, more)] });
+  const sent = (more: Partial<ClusterInfo>) => maker.next(report(more))?.info.clusterInfo.map((one) => one.refusal);
+  maker.whole(report({}));
+  assert.deepEqual([sent({}), sent({ refusal }), sent({ refusal })], [[], [refusal], [refusal]]);
+  maker.confirm();
+  assert.deepEqual([sent({ refusal }), sent({}), sent({})], [[], [undefined], [undefined]]);
+});

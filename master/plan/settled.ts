@@ -43,7 +43,7 @@ function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: Ho
   const startedOn = shard.dataSets.get(replicaId);
   if (startedOn !== undefined && startedOn !== dataSetId) return false;
   const here = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
-  if (here === undefined || here.fault !== "" || here.trouble !== undefined) return false;
+  if (here === undefined || here.fault !== "" || here.trouble !== undefined || here.refusal !== undefined) return false;
   return (leader.hostId === hostId && leader.info.replicaId === replicaId) || keepsUp(ctx, leader.info, replicaId);
 }
 

@@ -9,6 +9,7 @@
  * Invariant: a presumption only keeps a shard from being shown as failed, and a replica from being given up. No action
  * relies on a host that is not heard.
  */
+import type { WriteRefusal } from "../../shared/types/capacity.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -18,6 +19,9 @@ import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import type { MemberCondition } from "./member-condition.js";
 import { obeysHeap } from "./placement/resources.js";
+
+/** The versions whose replicas do not report that they refuse writes. */
+const NO_REFUSALS = /^0\.[0-6](\.|$)/;
 
 export type Certainty = "confirmed" | "presumed" | "lost";
 
@@ -60,27 +64,49 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
     leader: leader !== undefined ? "confirmed" : leaderHostId !== undefined ? "presumed" : "lost",
     awaitedHostId,
     quorum: quorumOf(ctx, evidence, isLed),
-    refusal: ctx.fullHosts.size === 0 || leaderHostId === undefined ? "" : refusalOf(ctx, evidence, leaderHostId),
+    refusal: leaderHostId === undefined ? "" : refusalOf(ctx, evidence, leaderHostId),
     crowdedLabel: ctx.view.crowded?.get(shard.shardId) ?? "",
   };
 }
 
-/** One full heap stops a shard, because every member has to hold what it accepts. Disks only need a leader and a quorum. */
-function refusalOf(
-  { fullHosts, view }: PlanContext,
-  { shard, members, quorum }: Evidence,
-  leaderHostId: HostId,
-): string {
-  const row = view.image.replicasOf(shard.shardId).find(({ hostId }) => hostId === leaderHostId)?.info;
-  if (row === undefined || row.split?.phase === "retired") return "";
-  const heap = members.find(({ hostId, role }) => role !== "witness" && fullHosts.get(hostId)?.heapFull === true);
-  if (heap !== undefined && obeysHeap(row)) return `the heap of host ${heap.hostId} is full`;
-  if (fullHosts.get(leaderHostId)?.diskFull === true) return `the disk of its leader's host ${leaderHostId} is full`;
+/** The answer of the leader decides. Besides that, a quorum must store its entries. */
+function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
+  const rowOn = (hostId: HostId): ClusterInfo | undefined => {
+    const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
+    return ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
+  };
+  const refusalOn = (hostId: HostId): WriteRefusal | undefined => {
+    const row = ctx.current.has(hostId) || hostId === leaderHostId ? rowOn(hostId) : undefined;
+    const isOld = row !== undefined && NO_REFUSALS.test(ctx.view.image.report(hostId)?.version ?? "");
+    return isOld ? guessedRefusal(ctx, row, hostId, members) : row?.refusal;
+  };
+  if (rowOn(leaderHostId)?.split?.phase === "retired") return "";
+  const refusal = refusalOn(leaderHostId);
+  if (refusal?.cause === "log") return `the log of its leader's host ${leaderHostId} is full`;
+  if (refusal?.cause === "disk") return `the disk of its leader's host ${leaderHostId} is full`;
+  if (refusal !== undefined) {
+    // A peer does not tell the leader which of its limits it has reached.
+    const cause = refusal.peerId !== "" && refusalOn(refusal.peerId)?.cause === "memory" ? "memory" : refusal.cause;
+    return `the ${cause} of host ${refusal.peerId || leaderHostId} is full`;
+  }
   const voting = members.filter((member) => member.role !== "nonVoting" && mayVote(member));
-  const full = voting.filter(({ hostId }) => fullHosts.get(hostId)?.diskFull === true).map(({ hostId }) => hostId);
-  return full.length > 0 && voting.length - full.length < quorum
-    ? `its quorum needs the full disk of host ${full[0]}`
-    : "";
+  const full = voting.filter(({ hostId }) => refusalOn(hostId)?.takesEntries === false).map(({ hostId }) => hostId);
+  if (full[0] === undefined || voting.length - full.length >= quorum) return "";
+  return `its quorum needs the full ${refusalOn(full[0])?.cause} of host ${full[0]}`;
+}
+
+/** For a host that reports only whether its disk or heap is full. One full heap stops a shard, wherever it is. */
+function guessedRefusal(
+  { fullHosts }: PlanContext,
+  row: ClusterInfo,
+  hostId: HostId,
+  members: readonly Member[],
+): WriteRefusal | undefined {
+  if (fullHosts.get(hostId)?.diskFull === true)
+    return { accepts: "nothing", cause: "disk", peerId: "", takesEntries: false };
+  const peer = members.find((member) => member.role !== "witness" && fullHosts.get(member.hostId)?.heapFull === true);
+  if (peer === undefined || !obeysHeap(row)) return undefined;
+  return { accepts: "deletions", cause: "heap", peerId: peer.hostId, takesEntries: true };
 }
 
 /** True if the shard has a confirmed or a presumed leader. It costs less than the whole verdict. */

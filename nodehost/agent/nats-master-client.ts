@@ -184,6 +184,7 @@ export class NatsMasterClient implements IMasterClient {
     } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), limit);
     this.#failures += 1;
     const reply = decodeReportReply(await sent);
+    this.#deltas.confirm();
     this.#failures = 0;
     this.#silentMs = 0;
     if (reply.timeMs) host.learnTime?.(reply.timeMs, askedMs);

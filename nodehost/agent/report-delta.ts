@@ -8,7 +8,7 @@
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
+import { isSameBesideSums, isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
 
 /** The last row of a shard that was sent, before it was shortened. */
@@ -40,6 +40,8 @@ export class DeltaMaker {
   #logSum = 0;
   #turn = 0;
   readonly #asked = new Set<number>();
+  /** Shards with a change whose loss the checksums would not show. Their rows are sent until a master has replied. */
+  readonly #unconfirmed = new Set<ShardId>();
 
   /** `shorten` gives the form in which a row is sent. Most rows are not sent, so it is applied last. */
   constructor(reportIntervalMs: number, shorten = (row: ClusterInfo): ClusterInfo => row) {
@@ -54,11 +56,20 @@ export class DeltaMaker {
     this.#sums = new ReportSums();
     this.#logSum = logSumOf(info.logInfo);
     const rows = new Map<ShardId, Sent>();
-    for (const row of info.clusterInfo) rows.set(row.shardId, { row, seenIn: this.#reports });
+    for (const row of info.clusterInfo) {
+      const was = this.#rows?.get(row.shardId)?.row;
+      if (was !== undefined && !isSameBesideSums(was, row)) this.#unconfirmed.add(row.shardId);
+      rows.set(row.shardId, { row, seenIn: this.#reports });
+    }
     this.#rows = rows.size === info.clusterInfo.length ? rows : undefined;
     const clusterInfo = info.clusterInfo.map(this.#shorten);
     for (const row of clusterInfo) this.#sums.add(row);
     return { ...info, clusterInfo };
+  }
+
+  /** A master has replied to the last report. */
+  confirm(): void {
+    this.#unconfirmed.clear();
   }
 
   /** The next delta will contain all rows of these buckets. */
@@ -90,7 +101,8 @@ export class DeltaMaker {
       else {
         const was = sent.row;
         sent.seenIn = this.#reports;
-        const isAsked = this.#asked.has(bucketOf(row.shardId));
+        if (!isSameBesideSums(was, row)) this.#unconfirmed.add(row.shardId);
+        const isAsked = this.#asked.has(bucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
         if (!isAsked && saysTheSame(was, row, this.#heardMs) && isSameLoad(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
         this.#sums.remove(this.#shorten(was));

@@ -41,6 +41,7 @@ import { kindRefusal, STATE_MARK, witnessError } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
 import { checkTarget, timeoutOf } from "./options.js";
+import { RefusalPace } from "./refusal-pace.js";
 import type { Session } from "./session.js";
 import { typedError } from "./waiting.js";
 
@@ -71,6 +72,7 @@ export class Calls {
   readonly #engine: Engine;
   readonly #env: Env;
   readonly #exporter: Exporter;
+  readonly #pace: RefusalPace;
 
   /** Finds the replica that serves a shard. */
   readonly #find: (shardId: ShardId) => Replica | undefined;
@@ -80,6 +82,7 @@ export class Calls {
     this.#env = env;
     this.#exporter = exporter;
     this.#find = find;
+    this.#pace = new RefusalPace(env.timers);
   }
 
   /**
@@ -131,7 +134,8 @@ export class Calls {
     const repeats = session.beginProposal(`${command.length}-${this.#env.crc32(command)}`);
     const { request, replica } = this.#open("propose", session.shardId, options);
     request.repeats = repeats;
-    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Application, [command], session));
+    if (replica !== undefined)
+      this.#refuse(request, replica.propose(request, EntryType.Application, [command], session));
     request.onSettled((outcome) => session.endProposal(failureOf(outcome), repeats));
     return request;
   }
@@ -141,7 +145,8 @@ export class Calls {
     timeoutOf(options);
     session.beginTransition();
     const { request, replica } = this.#open("propose", session.shardId, options);
-    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Application, [NOTHING], session));
+    if (replica !== undefined)
+      this.#refuse(request, replica.propose(request, EntryType.Application, [NOTHING], session));
     request.onSettled(({ result }) => session.endTransition(result?.value));
     return request;
   }
@@ -160,7 +165,7 @@ export class Calls {
     options?: ProposalOptions,
   ): RequestState {
     const { request, replica } = this.#open(kind, session.shardId, options, commands.length);
-    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Application, commands));
+    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Application, commands));
     return request;
   }
 
@@ -172,11 +177,11 @@ export class Calls {
     // Repeats `#open`, to save the allocation of its result for each read.
     const request = this.#request("readIndex", shardId, options);
     const replica = this.#find(shardId);
-    if (replica === undefined) refuse(request, this.#notRunning(shardId));
+    if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
     if (replica === undefined || request.settled) return request;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
     if (isFresh && replica.working) request.settle({ code: "completed", index: replica.rsm.applied });
-    else refuse(request, replica.read(request));
+    else this.#refuse(request, replica.read(request));
     return request;
   }
 
@@ -213,7 +218,7 @@ export class Calls {
     const { request, replica } = this.#open("snapshot", shardId, options);
     if (replica === undefined) return request;
     if (!replica.working) {
-      refuse(request, replica.whyNotWorking());
+      this.#refuse(request, replica.whyNotWorking());
       return request;
     }
     const { exportPath } = snapshot;
@@ -228,7 +233,7 @@ export class Calls {
     if (request.settled) return request;
     const replica = this.#find(shardId);
     if (replica?.working === false) {
-      refuse(request, replica.whyNotWorking());
+      this.#refuse(request, replica.whyNotWorking());
       return request;
     }
     const runs = replica?.replicaId === replicaId;
@@ -255,8 +260,8 @@ export class Calls {
     let answer: LogQueryResult | undefined;
     if (replica !== undefined) {
       this.#engine.watch(request);
-      if (!replica.working) refuse(request, replica.whyNotWorking());
-      else if (replica.config.isWitness) refuse(request, witnessError(shardId, replica.replicaId));
+      if (!replica.working) this.#refuse(request, replica.whyNotWorking());
+      else if (replica.config.isWitness) this.#refuse(request, witnessError(shardId, replica.replicaId));
       else {
         this.#engine.logQueries.query(replica, range).then(
           (found) => {
@@ -286,14 +291,14 @@ export class Calls {
     const { request, replica } = this.#open("configChange", shardId, options);
     if (replica === undefined) return request;
     const never = kindRefusal(replica.rsm.membership, change);
-    if (!replica.working) refuse(request, replica.whyNotWorking());
+    if (!replica.working) this.#refuse(request, replica.whyNotWorking());
     else if (configChangeIndex === 0 && replica.config.orderedConfigChange) {
       const what = `configChangeIndex is 0, but shard ${shardId} requires the index that the change is based on`;
-      refuse(request, new OpError("DL_ERR_INVALID_ARGUMENT", what));
-    } else if (never !== undefined) refuse(request, new OpError("DL_ERR_REJECTED", never));
+      this.#refuse(request, new OpError("DL_ERR_INVALID_ARGUMENT", what));
+    } else if (never !== undefined) this.#refuse(request, new OpError("DL_ERR_REJECTED", never));
     else if (replica.config.strictReconfig && isFirstWitness(replica.rsm.membership, change)) {
       this.#addFirstWitness(request, replica, change);
-    } else proposeChange(request, replica, change);
+    } else this.#proposeChange(request, replica, change);
     return request;
   }
 
@@ -306,8 +311,8 @@ export class Calls {
     const done = (hasAnswered: boolean): void => {
       if (request.settled) return;
       const what = `host ${target} does not answer, and shard ${asker.shardId} would need its witness for every quorum`;
-      if (hasAnswered) proposeChange(request, asker, { ...change, bootstrap: true });
-      else refuse(request, new OpError("DL_ERR_UNSAFE", `${what}: start that host first`));
+      if (hasAnswered) this.#proposeChange(request, asker, { ...change, bootstrap: true });
+      else this.#refuse(request, new OpError("DL_ERR_UNSAFE", `${what}: start that host first`));
     };
     this.#engine.watch(request);
     this.#engine.probe({ asker, replicaId, target, deadlineMs, done });
@@ -317,7 +322,7 @@ export class Calls {
     const { request, replica } = this.#open("transfer", shardId, options);
     if (replica === undefined) return request;
     this.#engine.watch(request);
-    refuse(
+    this.#refuse(
       request,
       replica.askLeader((requests) => requests.transfer(request, target)),
     );
@@ -338,32 +343,45 @@ export class Calls {
     if (replica === undefined) return request;
     const refusal = replica.config.managed ? managedError(shardId) : checkLag(full, replica.config);
     this.#engine.watch(request);
-    refuse(request, refusal ?? replica.askLeader((requests) => requests.promote(request, replicaId, full)));
+    this.#refuse(request, refusal ?? replica.askLeader((requests) => requests.promote(request, replicaId, full)));
     return request;
   }
 
   /** Appends an empty entry, after everything that was proposed through this host before. */
   barrier(shardId: ShardId, options?: CallOptions): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
-    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Noop, [new Uint8Array(0)]));
+    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [new Uint8Array(0)]));
     return request;
   }
 
   /** Like `barrier`, but every replica hashes its state at the entry. */
   mark(shardId: ShardId, options?: CallOptions): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
-    if (replica !== undefined) refuse(request, replica.propose(request, EntryType.Noop, [STATE_MARK]));
+    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [STATE_MARK]));
     return request;
   }
 
   /** Does a ReadIndex round and checks that the replica was leader of the same term before and after it. */
   async verifyLeader(shardId: ShardId, options?: CallOptions): Promise<Term> {
-    const { raft } = this.running(shardId);
-    const { term } = raft;
-    if (raft.role !== "leader") throw notLeaderError(raft);
-    await completed(this.read(shardId, options));
-    if (raft.role !== "leader" || raft.term !== term) throw notLeaderError(raft);
-    return term;
+    try {
+      const { raft } = this.running(shardId);
+      const { term } = raft;
+      if (raft.role !== "leader") throw notLeaderError(raft);
+      await completed(this.read(shardId, options));
+      if (raft.role !== "leader" || raft.term !== term) throw notLeaderError(raft);
+      return term;
+    } catch (error) {
+      await this.#pace.next();
+      throw error;
+    }
+  }
+
+  #proposeChange(request: RequestState, replica: Replica, change: ConfigChange): void {
+    this.#refuse(request, replica.propose(request, EntryType.ConfigChange, [encodeConfigChange(change)]));
+  }
+
+  #refuse(request: RequestState, error: OpError | undefined): void {
+    if (error !== undefined && request.fail("rejected", error)) request.toldAfter = this.#pace.next();
   }
 
   #request(kind: RequestKind, shardId: ShardId, options?: ProposalOptions, count = 1): RequestState {
@@ -380,7 +398,7 @@ export class Calls {
   #open(kind: RequestKind, shardId: ShardId, options?: ProposalOptions, count = 1): Opened {
     const request = this.#request(kind, shardId, options, count);
     const replica = this.#find(shardId);
-    if (replica === undefined) refuse(request, this.#notRunning(shardId));
+    if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
     return { request, replica: request.settled ? undefined : replica };
   }
 }
@@ -392,10 +410,6 @@ export async function completed(request: RequestState): Promise<{ readonly index
   return outcome;
 }
 
-function proposeChange(request: RequestState, replica: Replica, change: ConfigChange): void {
-  refuse(request, replica.propose(request, EntryType.ConfigChange, [encodeConfigChange(change)]));
-}
-
 function failureOf(outcome: RequestResult): OpError | undefined {
   return outcome.code === "completed" ? undefined : errorOf(outcome);
 }
@@ -405,10 +419,6 @@ function asOpError(error: unknown, what: string): OpError {
   if (isOpError(typed)) return typed;
   if (!(typed instanceof FatalStorageError)) return new OpError("DL_ERR_REJECTED", `${what}: ${errorText(typed)}`);
   return new OpError("DL_ERR_STORAGE_FAILED", `${what}: ${typed.message}`, { cause: typed });
-}
-
-function refuse(request: RequestState, error: OpError | undefined): void {
-  if (error !== undefined) request.fail("rejected", error);
 }
 
 /**

@@ -5,6 +5,8 @@
  * Metrics that Dragonboat also has use its names, with another prefix.
  */
 import { setBuildInfo } from "../../shared/env/build-info.js";
+import type { MetricLabels } from "../../shared/env/env.js";
+import { REFUSAL_CAUSES } from "../../shared/types/capacity.js";
 import { VERSION } from "../../shared/version.js";
 import type { Replica } from "../engine/index.js";
 import type { Parts } from "./parts.js";
@@ -44,6 +46,13 @@ export class Health {
     this.#set("drumline_replicas_stalled", "Replicas that run, but are stalled, slow or stuck", troubled);
     const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
     this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
+    const causes = replicas.map(({ refusal }) => refusal?.cause);
+    for (const cause of REFUSAL_CAUSES) {
+      const count = causes.filter((one) => one === cause).length;
+      this.#set("drumline_replicas_refusing_writes", "Replicas that refuse writes, by cause", count, { cause });
+    }
+    const { writes } = this.#parts.engine.capacity;
+    this.#set("drumline_writes_under_way_bytes", "Large writes that are proposed and not applied", writes.bytes);
     this.#set("drumline_replicas_resting", "Idle replicas that are quiesced", this.#parts.engine.hosts.resting);
     this.#set(
       "drumline_open_proposals",
@@ -85,8 +94,8 @@ export class Health {
     this.#count("drumline_events_dropped_total", "Events dropped because a listener was too slow", dropped);
   }
 
-  #set(name: string, help: string, value: number): void {
-    this.#parts.env.metrics.gauge(name, help).set(value);
+  #set(name: string, help: string, value: number, labels?: MetricLabels): void {
+    this.#parts.env.metrics.gauge(name, help, labels).set(value);
   }
 
   #count(name: string, help: string, value: number): void {

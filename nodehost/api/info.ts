@@ -83,7 +83,9 @@ export function replicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoO
     waiting: replica.waiting,
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
   };
-  return replica.working && replica.trouble !== undefined ? { ...info, trouble: replica.trouble } : info;
+  const { refusal } = replica;
+  const trouble = replica.working ? replica.trouble : undefined;
+  return trouble || refusal ? { ...info, ...(trouble && { trouble }), ...(refusal && { refusal }) } : info;
 }
 
 function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): MemberProgress {

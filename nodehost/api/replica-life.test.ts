@@ -380,3 +380,21 @@ for (const end of ["stopShard", "close"] as const) {
     await cluster.close();
   });
 }
+
+test("a replica never has more than two large snapshots on its disk", async () => {
+  const cluster = await SimCluster.open({ hosts: 1 }, 1);
+  const { world } = cluster;
+  const { disk } = cluster.machine(0);
+  let most = 0;
+  const watching = cluster.env.timers.every(0.05, () => {
+    most = Math.max(most, disk.peekNames(`/data/snapshots/${SHARD}-1`).length);
+  });
+  await cluster.put(0, "large", "x".repeat(2 * LIMITS.snapshotSmallBytesMax));
+  for (let i = 0; i < 4; i++) {
+    await cluster.put(0, "a", `${i}`);
+    await world.until(cluster.host(0).syncRequestSnapshot(SHARD));
+  }
+  watching.cancel();
+  assert.equal(most, 2);
+  await cluster.close();
+});

@@ -114,7 +114,15 @@ export class Engine {
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
     const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
-    this.capacity = new Capacity({ env, logDb, wal: this.#wal, transport, handovers, replicas: this.#replicas, giveUp });
+    this.capacity = new Capacity({
+      env,
+      logDb,
+      wal: this.#wal,
+      transport,
+      handovers,
+      replicas: this.#replicas,
+      giveUp,
+    });
     this.#ports = {
       env,
       logger: env.logger,

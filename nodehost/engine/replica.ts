@@ -9,6 +9,7 @@ import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import type { WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
@@ -203,6 +204,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#ports.capacity.answerOf(this).handover !== "never";
   }
 
+  /** Undefined if it accepts all writes. */
+  get refusal(): WriteRefusal | undefined {
+    return this.working ? this.#ports.capacity.refusalOf(this) : undefined;
+  }
+
   /** True while the state machine cannot follow the log, because it or the snapshot that it needs has no room. */
   get isStateStuck(): boolean {
     return this.rsm.lacksRoom || this.snapshotter.refusedIndex > this.raft.commit;
@@ -287,11 +293,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     if (!this.serving) return this.whyNotWorking();
     if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
     const tracker = this.#tracker;
+    const { capacity } = this.#ports;
     const refusal =
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
-      this.#ports.capacity.refusal(this, request, type, commands) ??
-      tracker.overload(commands);
+      capacity.check(this, request, type, commands) ??
+      tracker.overload(commands) ??
+      capacity.reserve(this, request, type, commands);
     if (refusal !== undefined) return refusal;
     tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
     this.ready();
@@ -315,12 +323,12 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /**
-   * Fails the reads that wait for entries which a full disk keeps from this replica, so that their callers go to another
+   * Fails the reads that wait for entries which a full disk or log keeps from this replica, so that their callers go to another
    * one at once. Reads of what it has go on.
    */
   #refuseStuckReads(): void {
     const { capacity, handovers } = this.#ports;
-    if (!this.isStateStuck && !capacity.starves(this)) return;
+    if (!this.isStateStuck && capacity.answerOf(this).takesEntries) return;
     const reachable = this.isStateStuck ? this.rsm.applied : this.raft.status().durable;
     if (this.#tracker.reads.refuseAbove(reachable, () => cannotFollowError(this))) handovers.begin(this);
   }

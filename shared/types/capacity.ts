@@ -1,21 +1,42 @@
 /** What a replica accepts while its host is short of disk or memory. nodehost/engine/capacity/answer.ts decides it. */
 import { OpError } from "../errors.js";
+import type { HostId } from "./ids.js";
 
-/** "deletions" also covers other writes that add nothing. */
-export type Accepts = "all" | "deletions" | "nothing";
+export type Accepts = "all" | WriteRefusal["accepts"];
+export type RefusalCause = WriteRefusal["cause"];
 
-/** "log": it cannot shrink, although its disk may have space. "memory": that of the process, outside of the heap. */
-export type RefusalCause = "log" | "disk" | "heap" | "memory";
+export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "memory"];
+
+/** Why a replica refuses writes. */
+export interface WriteRefusal {
+  /** "deletions" also covers other writes that add nothing. */
+  readonly accepts: "deletions" | "nothing";
+  /** "log": it cannot shrink. "memory": that of the process, outside of the heap. */
+  readonly cause: "log" | "disk" | "heap" | "memory";
+  /** The host of another member whose heap or memory is full. Empty if the cause is on the replica's own host. */
+  readonly peerId: HostId;
+  /** False if it also stores no entries from a leader on another host. */
+  readonly takesEntries: boolean;
+}
 
 /** The answer for the objects of one shard, who ask before they run code of the application. */
 export interface ShardCapacity {
   accepts(): Accepts;
   /** Returns the error for a write that is not accepted. A leader looks for a voter with room. */
   refuse(): OpError;
+  /** False if too many bytes are under way for a command with arguments of this size. */
+  hasRoom(bytes: number): boolean;
+  /** Calls `resume` whenever there may be room again, until it returns false. */
+  wait(resume: () => boolean): void;
 }
 
 /** For objects without a host. */
-export const UNLIMITED: ShardCapacity = { accepts: () => "all", refuse: () => new OpError("DL_ERR_INTERNAL") };
+export const UNLIMITED: ShardCapacity = {
+  accepts: () => "all",
+  refuse: () => new OpError("DL_ERR_INTERNAL"),
+  hasRoom: () => true,
+  wait() {},
+};
 
 /** The method of a state machine of Drumline that tells whether a command may be proposed while only deletions are. */
 export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");

@@ -4,6 +4,7 @@
  * `NodeHostInfo` and `ClusterInfo` contain every field of Dragonboat's IMasterClient (nodeHostAddress, region, API
  * address, cluster list, log info, pending, incomplete, config change index), and what the planner needs.
  */
+import type { WriteRefusal } from "./capacity.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId, Target, Term } from "./ids.js";
 import type { Membership, Role } from "./membership.js";
 import type { KeyspaceReport } from "./object-reports.js";
@@ -51,6 +52,8 @@ export interface ClusterInfo {
   readonly trouble?: ApplyTrouble | undefined;
   /** Set for every running replica of objects. Hosts before 0.4 do not report it. */
   readonly split?: SplitReport | undefined;
+  /** Set while the replica refuses writes for lack of disk or memory. Hosts before 0.7 do not report it. */
+  readonly refusal?: WriteRefusal | undefined;
 }
 
 /** The index is the number in messages and in the state of a shard: append only. */

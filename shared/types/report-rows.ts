@@ -26,15 +26,26 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
     was.incomplete === row.incomplete &&
     was.fault === row.fault &&
     was.waiting === row.waiting &&
-    was.trouble?.kind === row.trouble?.kind &&
-    was.trouble?.servesOn === row.trouble?.servesOn &&
-    was.split?.splitId === row.split?.splitId &&
-    was.split?.phase === row.split?.phase &&
+    isSameBesideSums(was, row) &&
     was.app === row.app &&
     // Lineage and config change index identify the members, so only presence is compared.
     (was.membership === undefined) === (row.membership === undefined) &&
     isSameEnd(was, row) &&
     isSameProgress(was, row, heardMs)
+  );
+}
+
+/** The fields that the checksums of report-sums.ts leave out, because masters of earlier versions do not know them. */
+export function isSameBesideSums(was: ClusterInfo, row: ClusterInfo): boolean {
+  return (
+    was.trouble?.kind === row.trouble?.kind &&
+    was.trouble?.servesOn === row.trouble?.servesOn &&
+    was.split?.splitId === row.split?.splitId &&
+    was.split?.phase === row.split?.phase &&
+    was.refusal?.cause === row.refusal?.cause &&
+    was.refusal?.accepts === row.refusal?.accepts &&
+    was.refusal?.peerId === row.refusal?.peerId &&
+    was.refusal?.takesEntries === row.refusal?.takesEntries
   );
 }
 

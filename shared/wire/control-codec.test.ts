@@ -6,6 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
+import { REFUSAL_CAUSES } from "../types/capacity.js";
 import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
 import type { Membership } from "../types/membership.js";
 import { emptyMembership } from "../types/membership.js";
@@ -113,10 +114,16 @@ const load = fc.record({
   workBytes: positive,
   copiedBytes: positive,
 });
+const writeRefusal = fc.record({
+  accepts: fc.constantFrom("deletions" as const, "nothing" as const),
+  cause: fc.constantFrom(...REFUSAL_CAUSES),
+  peerId: optionalName,
+  takesEntries: fc.boolean(),
+});
 const clusterRow = fc
-  .tuple(clusterInfo, fc.option(logEnd, { nil: undefined }), fc.option(load))
-  .map(([row, end, measured]): ClusterInfo => {
-    return { ...row, logEnd: end, ...(measured === null ? {} : { load: measured }) };
+  .tuple(clusterInfo, fc.option(logEnd, { nil: undefined }), fc.option(load), fc.option(writeRefusal))
+  .map(([row, end, measured, refusal]): ClusterInfo => {
+    return { ...row, logEnd: end, ...(measured === null ? {} : { load: measured }), ...(refusal && { refusal }) };
   });
 
 const method = { type: name, method: optionalName };

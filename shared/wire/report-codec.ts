@@ -5,6 +5,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
+import { REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
 import type {
   ApplyTrouble,
   ChildSlots,
@@ -270,6 +271,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
     trouble: c.trouble?.damage ? { ...c.trouble, damage: cut(c.trouble.damage) } : (c.trouble ?? null),
+    refusal: c.refusal ?? null,
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -310,6 +312,17 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     ...(m.load ? { load: shardLoadFromWire(m.load) } : {}),
     ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
     ...(m.split ? { split: splitFromWire(m.split) } : {}),
+    ...(m.refusal ? { refusal: refusalFromWire(m.refusal) } : {}),
+  };
+}
+
+/** A cause of a later version is read as "disk". */
+function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal {
+  return {
+    accepts: m.accepts === "deletions" ? m.accepts : "nothing",
+    cause: REFUSAL_CAUSES.find((cause) => cause === m.cause) ?? "disk",
+    peerId: optionalName(m.peerId, "peerId"),
+    takesEntries: m.takesEntries ?? false,
   };
 }
 

@@ -237,3 +237,22 @@ test("a start that restores more than the heap holds is given up, and reported",
   // The restart of a member is not expected, and so never refused.
   await start();
 });
+
+test("a burst of writes is held back before it overruns the heap, and then refused", async () => {
+  const { cluster, world, shareOf } = await open([20_000, 20_000, 20_000]);
+  const value = "x".repeat(100 * KB);
+  const codes = new Set<string>();
+  let highest = 0;
+  const caller = async (_: unknown, number: number): Promise<void> => {
+    for (let i = 0; !codes.has(FULL.code); i++) {
+      const { error } = await cluster.host(0).propose(noOpSession(SHARD), kvPut(`${number}.${i}`, value)).completed;
+      highest = Math.max(highest, shareOf(0));
+      if (error === undefined) continue;
+      codes.add(error.code);
+      await pause(cluster.env.timers, 5);
+    }
+  };
+  await world.until(Promise.all(Array.from({ length: 256 }, caller)));
+  assert.deepEqual([...codes], ["DL_ERR_SYSTEM_BUSY", FULL.code]);
+  assert.ok(highest > 0.85 && highest < 0.95, `${highest}`);
+});

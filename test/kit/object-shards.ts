@@ -7,7 +7,6 @@ import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
-import { ONLY_DELETES } from "../../shared/types/capacity.js";
 import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { ObjectMachine, type ShardMachine } from "../../nodehost/objects/state/machine.js";
@@ -18,6 +17,7 @@ import { returnedBy } from "../../shared/objects/handle.js";
 import { type Operations, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
+import { ONLY_DELETES } from "../../shared/types/capacity.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { VirtualWorld } from "../hosts/virtual-world.js";
 
@@ -55,6 +55,9 @@ export class ObjectShards {
   /** The disk has room only for deletions. */
   isDiskFull = false;
   logRefusal: OpError | undefined;
+  /** Whether writes fit beside those under way, and what a shard that waits for that wants to have called. */
+  hasRoom = true;
+  resume: (() => boolean) | undefined;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -191,6 +194,10 @@ export class ObjectShards {
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
       capacity: {
+        hasRoom: () => this.hasRoom,
+        wait: (resume) => {
+          this.resume = resume;
+        },
         accepts: () => (this.isDiskFull ? "deletions" : this.logRefusal === undefined ? "all" : "nothing"),
         refuse: () => this.logRefusal ?? new OpError("DL_ERR_DISK_FULL"),
       },

@@ -8,6 +8,7 @@ import { MasterState, type ShardRecord, type ShardSpec, targetOf as stepTarget }
 import { deriveTiming } from "../../master/detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../../master/plan/index.js";
 import { fits, parseRules } from "../../master/plan/placement/placement-rules.js";
+import type { WriteRefusal } from "../../shared/types/capacity.js";
 import {
   type ApplyTrouble,
   type ClusterInfo,
@@ -46,6 +47,7 @@ export class WorldReplica {
   /** The speed that the leader reports for that snapshot. */
   bytesPerSecond?: number;
   trouble?: ApplyTrouble;
+  refusal?: WriteRefusal;
   /** The lag that the leader reports. */
   behindMs?: number;
   /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
@@ -62,6 +64,7 @@ export class WorldHost {
   isolatedMs: number | undefined;
   directoryFault = "";
   controlLevel = CONTROL_LEVEL;
+  version: string = VERSION;
   disk = {
     ...{ diskUsedBytes: 0, diskFreeBytes: 0, diskSizeBytes: 0, diskFull: false, writesPerSecond: 0 },
     ...{ rssBytes: 0, diskWriteMs: 0, loopDelayMs: 0, cpuPercent: 0 },
@@ -402,7 +405,7 @@ export class WorldModel {
       recoveredSequence: 0,
       durableSequence: 0,
       controlLevel: CONTROL_LEVEL,
-      version: VERSION,
+      version: host.version,
       featureLevel: FEATURE_LEVEL,
       uptimeMs: this.nowMs - host.startedMs,
       load: { ...host.disk, replicas: clusterInfo.length, leaders: clusterInfo.filter((c) => c.isLeader).length },
@@ -444,7 +447,10 @@ export class WorldModel {
           ...copy,
           ...(member?.behindMs && { behindMs: member.behindMs }),
         });
-        if (silentMs > 1_000) silent.set(hostId, silentMs);
+        // A host that sends anything is not silent, even if one of its replicas does not run.
+        const isHeard =
+          member?.running === false && this.hosts.get(hostId)?.linked === false && this.hosts.get(hostId)?.up;
+        if (silentMs > 1_000 && !isHeard) silent.set(hostId, silentMs);
       }
     }
     return {
@@ -461,6 +467,7 @@ export class WorldModel {
       pending: replica.match === 0 || replica.restoring === true,
       incomplete: !isLeader,
       ...(replica.trouble && { trouble: replica.trouble }),
+      ...(replica.refusal && { refusal: replica.refusal }),
       applied: replica.match,
       commit: isLeader ? shard.commit : replica.match,
       progress,

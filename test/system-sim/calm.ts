@@ -78,7 +78,10 @@ export function whyRefusesWrites({ system, ledger }: CalmSight, shardId: ShardId
   for (const hostId of [...m.voters.values(), ...m.nonVotings.values()]) {
     const [host, number] = [system.host(hostId), system.numberOf(hostId)];
     if (host?.capacity.heap.use().heapFull === true) return `the heap of host ${number} is full`;
-    if (number === leader && hasFullDisk(system, hostId)) return `the disk of its leader's host ${number} is full`;
+    const info = number === leader ? host?.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }) : undefined;
+    // The shards of this simulator write on the reserve of a disk, until its log is full.
+    if (info?.clusterInfo.find((row) => row.shardId === shardId)?.refusal?.cause === "disk")
+      return `the disk of its leader's host ${number} is full`;
   }
   return "";
 }

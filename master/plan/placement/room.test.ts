@@ -84,6 +84,8 @@ for (const name of ["disk", "heap"] as const) {
     const { hostId, replicas } =
       s.world.hosts.get(s.leading.view.image.leaderOf(1, () => true)?.hostId ?? "") ?? assert.fail();
     const before = replicas.size;
+    // For hosts of this version the masters derive which shards refuse writes.
+    for (const host of s.world.hosts.values()) host.version = "0.6.0";
     s.fill(full, hostId);
     assert.match(
       shardFindings(s.leading).shardNotes.join(),

@@ -52,15 +52,12 @@ export const SHORTAGES = {
 
 export type Shortage = keyof typeof SHORTAGES;
 
-export interface Answer {
-  readonly accepts: Accepts;
-  /** The row that decides. Undefined if all writes are accepted. */
-  readonly shortage: Shortage | undefined;
-  readonly handover: Handover;
-  readonly takesEntries: boolean;
-}
+/** `shortage` is the row that decides. */
+type Verdict = { readonly accepts: "all" } | { readonly accepts: "deletions" | "nothing"; readonly shortage: Shortage };
 
-const ACCEPTS_ALL: Answer = { accepts: "all", shortage: undefined, handover: "never", takesEntries: true };
+export type Answer = Verdict & Pick<Row, "handover" | "takesEntries">;
+
+const ACCEPTS_ALL: Answer = { accepts: "all", handover: "never", takesEntries: true };
 const ORDER = Object.keys(SHORTAGES) as Shortage[];
 
 /** `hasRefused`: the replica has refused a write of objects since its disk is full. */
@@ -70,12 +67,13 @@ export function answerOf(shortages: readonly Shortage[], writer: Writer, hasRefu
   const rows = present.map((shortage) => SHORTAGES[shortage]);
   const serious = present.filter((shortage) => SHORTAGES[shortage].cause !== "log");
   const deciding = writer === "objects" && serious.length > 0 ? serious : present;
-  const first = (accepts: Accepts) => deciding.find((shortage) => SHORTAGES[shortage][writer] === accepts);
-  const shortage = first("nothing") ?? first("deletions");
+  const verdictOf = (accepts: "deletions" | "nothing"): Verdict | undefined => {
+    const shortage = deciding.find((one) => SHORTAGES[one][writer] === accepts);
+    return shortage && { accepts, shortage };
+  };
   const has = (handover: Handover): boolean => rows.some((one) => one.handover === handover);
   return {
-    accepts: shortage === undefined ? "all" : SHORTAGES[shortage][writer],
-    shortage,
+    ...(verdictOf("nothing") ?? verdictOf("deletions") ?? ACCEPTS_ALL),
     handover: hasRefused && has("paced") ? "paced" : has("atOnce") ? "atOnce" : "never",
     takesEntries: rows.every(({ takesEntries }) => takesEntries),
   };

@@ -4,13 +4,19 @@
  *
  * Invariant: the answer decides only what is proposed. Replicas with different disks and heaps apply the same entries.
  */
-import { defined } from "../../../shared/assert.js";
-import type { Gauge } from "../../../shared/env/env.js";
+import { assert, defined } from "../../../shared/assert.js";
+import type { Counter, Gauge } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pushed } from "../../../shared/lazy-list.js";
 import { EntryType } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
-import { type DeletingMachine, HAS_FREE_PAGES, ONLY_DELETES, type ShardCapacity } from "../../../shared/types/capacity.js";
+import {
+  type DeletingMachine,
+  HAS_FREE_PAGES,
+  ONLY_DELETES,
+  type ShardCapacity,
+  type WriteRefusal,
+} from "../../../shared/types/capacity.js";
 import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { Replica, TurnPorts } from "../replica.js";
@@ -20,6 +26,7 @@ import { CopyRoom } from "./copy-room.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
+import { WriteBudget } from "./write-budget.js";
 
 /**
  * Election timeouts between two paced handovers. A leader takes no entry during an attempt, so without a pause nothing
@@ -39,9 +46,11 @@ export class Capacity {
   readonly heap: HeapMonitor;
   readonly copies: CopyRoom;
   readonly shrinker: LogShrinker;
+  readonly writes: WriteBudget;
   readonly #parts: CapacityParts;
   readonly #log: LogMonitor;
   readonly #diskGauge: Gauge;
+  readonly #held: Counter;
   #wasDiskFull = false;
   #reserve: ReserveState = "whole";
   /** The replicas that have refused a write of objects since the disk is full, and the time of their next handover. */
@@ -53,11 +62,18 @@ export class Capacity {
     const { env, logDb, replicas } = parts;
     this.#parts = parts;
     this.heap = new HeapMonitor(parts);
+    this.writes = new WriteBudget(this.heap);
     this.copies = new CopyRoom(parts.giveUp);
-    this.#log = new LogMonitor({ logDb, logger: env.logger, now: env.now, replica: (shardId) => replicas.get(shardId) });
+    this.#log = new LogMonitor({
+      logDb,
+      logger: env.logger,
+      now: env.now,
+      replica: (shardId) => replicas.get(shardId),
+    });
     this.shrinker = new LogShrinker({ env, logDb, running: (key) => this.#log.running(key) });
     this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while writes are refused because the disk is full");
     this.#diskGauge.set(0);
+    this.#held = env.metrics.counter("drumline_writes_held_total", "Times that a write found too many bytes under way");
   }
 
   /** The log refuses proposals, because its disk is full. */
@@ -85,6 +101,7 @@ export class Capacity {
     this.#reportDisk();
     this.heap.tick(nowMs);
     this.#log.check();
+    this.writes.wake();
   }
 
   answerOf(replica: Replica, writer = writerOf(replica)): Answer {
@@ -92,17 +109,24 @@ export class Capacity {
     return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
-  /** For the replica that runs now. Without one, a proposal gets a better error. */
+  /** For the objects of a replica that runs. */
   of(shardId: ShardId): ShardCapacity {
-    const replica = this.#parts.replicas.get(shardId);
+    const replica = defined(this.#parts.replicas.get(shardId), `the replica of shard ${shardId}`);
     return {
-      accepts: () => {
-        const { accepts, shortage } = replica === undefined ? { accepts: "all" as const, shortage: undefined } : this.answerOf(replica);
-        if (shortage === "logCrowded") return "all";
-        return accepts === "nothing" && shortage !== undefined && SHORTAGES[shortage].cause === "disk" ? "deletions" : accepts;
-      },
-      refuse: () => this.refuse(defined(replica, "the replica that refuses")),
+      accepts: () => this.answerOf(replica).accepts,
+      refuse: () => this.#refuse(replica, this.answerOf(replica)),
+      hasRoom: (bytes) => this.#hasRoom(replica, bytes),
+      wait: (resume) => this.writes.wait(replica, resume),
     };
+  }
+
+  /** For reports. Undefined if the replica accepts all writes. */
+  refusalOf(replica: Replica): WriteRefusal | undefined {
+    const answer = this.answerOf(replica);
+    if (answer.accepts === "all") return undefined;
+    const { accepts, shortage, takesEntries } = answer;
+    const { cause } = SHORTAGES[shortage];
+    return { accepts, cause, peerId: cause === "heap" ? (this.heap.fullOf(replica)?.peerId ?? "") : "", takesEntries };
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
@@ -110,36 +134,55 @@ export class Capacity {
     return this.#log.why(replica);
   }
 
-  /** The error for these commands, or undefined if they may be proposed. */
-  refusal(replica: Replica, request: RequestState, type: EntryType, commands: readonly Uint8Array[]): OpError | undefined {
+  /** The error for a request, or undefined if it may be proposed. */
+  check(
+    replica: Replica,
+    request: RequestState,
+    type: EntryType,
+    commands: readonly Uint8Array[],
+  ): OpError | undefined {
     const isCommand = type === EntryType.Application;
-    const writer = isCommand ? writerOf(replica) : "others";
-    const { accepts, shortage } = this.answerOf(replica, writer);
-    if (accepts === "all") return undefined;
-    const adds = isCommand && !request.onlyDeletes && addsData(replica, commands);
-    if (accepts === "deletions" && !adds) return undefined;
-    if (adds && writer === "objects" && SHORTAGES[defined(shortage, "x")].cause !== "log") return this.refuse(replica);
-    if (replica.lacksRoom) this.#parts.handovers.begin(replica);
-    return (adds && shortage === "stateStuck" && this.heap.fullOf(replica)?.error) || this.#errorOf(replica, defined(shortage, "x"));
+    const answer = this.answerOf(replica, isCommand ? writerOf(replica) : "others");
+    const passes =
+      answer.accepts === "all" ||
+      (answer.accepts === "deletions" && (!isCommand || request.onlyDeletes || !addsData(replica, commands)));
+    return passes ? undefined : this.#refuse(replica, answer);
+  }
+
+  /** Counts a request as under way, or returns the error if too much is. Objects have waited for room before they ran. */
+  reserve(
+    replica: Replica,
+    request: RequestState,
+    type: EntryType,
+    commands: readonly Uint8Array[],
+  ): OpError | undefined {
+    if (type !== EntryType.Application || machineOf(replica)[ONLY_DELETES] === undefined) return undefined;
+    let bytes = 0;
+    for (const command of commands) bytes += command.length;
+    if (writerOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return underWayError();
+    this.writes.take(replica, request, bytes);
+    return undefined;
+  }
+
+  #hasRoom(replica: Replica, bytes: number): boolean {
+    const hasRoom = this.writes.hasRoom(replica, bytes);
+    if (!hasRoom) this.#held.add(1);
+    return hasRoom;
   }
 
   /** Returns the error for a write that the answer does not accept. A leader looks for a voter with room. */
-  refuse(replica: Replica): OpError {
+  #refuse(replica: Replica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
-    const shortage = defined(this.answerOf(replica).shortage, "the shortage of a refused write");
-    if (SHORTAGES[shortage].cause === "log") return this.#errorOf(replica, shortage);
-    const heap = this.heap.fullOf(replica);
-    if (heap !== undefined) return heap.error;
+    assert(answer.accepts !== "all", "a refused write has a shortage");
+    if (answer.accepts === "nothing" || SHORTAGES[answer.shortage].cause !== "disk") {
+      if (answer.accepts === "nothing" && answer.handover !== "never") handovers.begin(replica);
+      return this.#errorOf(replica, answer.shortage);
+    }
     if (env.now() >= (this.#refusing.get(replica) ?? 0)) {
       this.#refusing.set(replica, env.now() + HANDOVER_PAUSE * replica.electionTimeoutMs);
       handovers.begin(replica);
     }
     return this.#onlyDeletionsError(replica);
-  }
-
-  /** True if a full disk keeps entries from the replica. */
-  starves(replica: Replica): boolean {
-    return this.#shortagesOf(replica).some((one) => one === "logFull" || one === "snapshotRefused");
   }
 
   /** Removes the messages whose entries are not taken. To their leaders these look lost, and are sent again. */
@@ -206,6 +249,10 @@ export class Capacity {
 
 export function cannotFollowError({ shardId, replicaId }: Replica): OpError {
   return new OpError("DL_ERR_DISK_FULL", `shard ${shardId} replica ${replicaId} cannot follow its shard`);
+}
+
+function underWayError(): OpError {
+  return new OpError("DL_ERR_SYSTEM_BUSY", "the writes under way would not fit into the heap of this host");
 }
 
 const NO_MACHINE: DeletingMachine = {};

@@ -12,18 +12,12 @@ import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HeapPulse } from "../../../shared/raft/pulse.js";
 import type { HostLoad } from "../../../shared/types/control.js";
-import {
-  type DecodedCache,
-  HEAP_SHARES,
-  type HeapUser,
-  heapText,
-  MEMORY_USE,
-} from "../../../shared/types/heap.js";
+import { type DecodedCache, HEAP_SHARES, type HeapUser, heapText, MEMORY_USE } from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
-import { ProcessMemory } from "./process-memory.js";
 import type { Replica, TurnPorts } from "../replica.js";
+import { ProcessMemory } from "./process-memory.js";
 
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
 
@@ -43,6 +37,13 @@ const WARNING_GAP = 0.05;
 const DENSITY = { assumed: 2, max: 16 };
 /** Decoded objects may fill the heap up to this share. Until it is full, they may have the least share in any case. */
 const DECODED = { upTo: 0.6, least: 1 / 32 };
+
+/**
+ * The writes under way may take a share of what is free below the mark of a full heap, and the least share of the whole
+ * heap. The rest is for the entries of other leaders, and for values that take more heap than they take bytes. From
+ * an estimate of `heldFrom`, all writes wait for the next collection.
+ */
+const UNDER_WAY = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
 /** The limit that a host is near. */
 type Limit = "heap" | "memory";
@@ -112,6 +113,9 @@ export class HeapMonitor {
   #full: FullHost | undefined;
   readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
   readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
+  #writeBytesMax: number;
+  /** Bytes that were written since `#writeBytesMax` was set. */
+  #writtenBytes = 0;
   #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
   #toldMs: TimeMs = Number.NEGATIVE_INFINITY;
   #wasFullMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -123,6 +127,7 @@ export class HeapMonitor {
     this.limitBytes = Math.floor(heap?.limitBytes() ?? 0);
     this.#baseBytes = heap?.usedBytes?.() ?? 0;
     this.#liveBytes = this.#baseBytes;
+    this.#writeBytesMax = heap === undefined ? Number.POSITIVE_INFINITY : this.#budgetAt(this.#baseBytes);
     this.#memory = new ProcessMemory(heap);
     this.#gauges = heap && {
       ratio: metrics.gauge("drumline_heap_live_ratio", "Share of the heap that was live after the last collection"),
@@ -159,6 +164,22 @@ export class HeapMonitor {
       if (peer !== undefined) return peer;
     }
     return undefined;
+  }
+
+  /** The budget of write-budget.ts. 0 while the heap seems to be full, until a collection has told. */
+  get writeBytesMax(): number {
+    return this.#writeBytesMax;
+  }
+
+  /** Large writes can fill the heap between two ticks. */
+  onWritten(bytes: number): void {
+    this.#writtenBytes += bytes;
+    if (this.#writtenBytes >= this.#writeBytesMax) this.#review(this.#parts.env.now(), true);
+  }
+
+  #budgetAt(liveBytes: number): number {
+    const freeBytes = HEAP_SHARES.full * this.limitBytes - liveBytes;
+    return Math.max(UNDER_WAY.least * this.limitBytes, UNDER_WAY.share * freeBytes);
   }
 
   onPulse(
@@ -258,20 +279,30 @@ export class HeapMonitor {
     // Pulses may be lost, so the end is repeated as well.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
-    this.#tidyCaches();
-    this.#checkMemory();
-    if (!this.#needsCollection(nowMs)) return;
-    this.#collectedMs = nowMs;
-    this.#heap?.collect?.();
+    this.#review(nowMs, this.#writtenBytes > 0);
   }
 
-  /** V8 collects only when half of the remaining room is used, and never while a process that refuses stays idle. */
-  #needsCollection(nowMs: TimeMs): boolean {
+  /**
+   * Sets the budget of writes by the estimate, and asks for a collection if that contradicts the last measurement. V8
+   * collects only when half of the remaining room is used, and never while a process that refuses stays idle.
+   */
+  #review(nowMs: TimeMs, hasWritten: boolean): void {
+    this.#tidyCaches();
+    this.#checkMemory();
     const isFull = this.#isFull.heap;
-    const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
-    if (pauses < 1 || (!isFull && this.#pageBytes() < HEAP_SHARES.full * this.limitBytes)) return false;
+    const isNear = isFull || this.#pageBytes() >= HEAP_SHARES.full * this.limitBytes;
+    // Adding up thousands of replicas is not for an idle host.
+    if (!isNear && !hasWritten && this.#writeBytesMax > 0) return;
     const data = this.#sum();
-    return this.#fills(this.#estimate(data), data) !== isFull || (isFull && pauses >= IDLE_PAUSES);
+    const liveBytes = this.#estimate(data);
+    const isDoubtful = isNear && this.#fills(liveBytes, data) !== isFull;
+    const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
+    this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
+    this.#writtenBytes = 0;
+    const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
+    if (!(isDoubtful && pauses >= 1) && !(isFull && pauses >= IDLE_PAUSES)) return;
+    this.#collectedMs = nowMs;
+    this.#heap?.collect?.();
   }
 
   #onCollected(usedBytes: number): void {
@@ -286,6 +317,7 @@ export class HeapMonitor {
     this.#collectedMs = this.#parts.env.now();
     this.#gauges?.ratio.set(this.#liveBytes / this.limitBytes);
     this.#limitCaches(this.#liveBytes);
+    this.#writeBytesMax = this.#budgetAt(this.#liveBytes);
     this.#warn("heap");
     const isFull = this.#fills(this.#liveBytes, data);
     if (!this.#giveUpForHeap(isFull)) this.#setFull("heap", isFull);

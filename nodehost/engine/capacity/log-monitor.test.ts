@@ -175,5 +175,8 @@ test("a log with far too many segments accepts no proposals until there is space
     monitor.check();
     return monitor.isShort;
   };
-  assert.deepEqual([0, 1, 0].map((more) => isShortAt(LIMITS.logSegmentsBusy + more)), [false, true, false]);
+  assert.deepEqual(
+    [0, 1, 0].map((more) => isShortAt(LIMITS.logSegmentsBusy + more)),
+    [false, true, false],
+  );
 });

@@ -95,12 +95,16 @@ export class LogMonitor {
   /** The error for the writes of a replica that has a shortage of the log. */
   errorOf(replica: Replica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
-    return new OpError("DL_ERR_SYSTEM_BUSY", this.#heavy.has(replica) ? what : "the log is waiting for free disk space");
+    return new OpError(
+      "DL_ERR_SYSTEM_BUSY",
+      this.#heavy.has(replica) ? what : "the log is waiting for free disk space",
+    );
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
   why(replica: Replica): string {
-    if (this.#heavy.has(replica)) return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
+    if (this.#heavy.has(replica))
+      return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
     return this.#failures.has(replica) ? `the log of this host grows; ${this.#causeOf(replica)}` : "";
   }
 

@@ -62,6 +62,8 @@ export class RequestState {
   isRemote = false;
   /** @internal See `ProposalOptions`. */
   onlyDeletes = false;
+  /** @internal Set if the promises of a refused request resolve only then (api/refusal-pace.ts). */
+  toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;
   /** A list only if there are several listeners, which is rare. */
   #waiting: Listener | Listener[] | undefined;
@@ -92,7 +94,7 @@ export class RequestState {
 
   /** Resolves when the request has ended; never rejects. */
   get completed(): Promise<RequestResult> {
-    this.#promise ??= new Promise((resolve) => this.onSettled(resolve));
+    this.#promise ??= new Promise((resolve) => this.#tell(resolve));
     return this.#promise;
   }
 
@@ -103,11 +105,16 @@ export class RequestState {
    */
   get committed(): Promise<RequestResult> {
     this.#committedPromise ??= new Promise((resolve) => {
-      this.onSettled(resolve);
+      this.#tell(resolve);
       if (this.#committedIndex > 0) resolve({ code: "committed", index: this.#committedIndex });
       else this.#onCommitted = resolve;
     });
     return this.#committedPromise;
+  }
+
+  #tell(resolve: Listener): void {
+    if (this.toldAfter === undefined) this.onSettled(resolve);
+    else void this.toldAfter.then(() => this.onSettled(resolve));
   }
 
   /** @internal One of its commands was committed. */

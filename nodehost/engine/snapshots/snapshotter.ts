@@ -268,7 +268,7 @@ export class Snapshotter {
     this.#newest = meta;
     this.#nextAt = this.#schedule(meta.index);
     this.#mark();
-    this.#prune(meta);
+    void this.#prune(meta);
     this.#ports.events({ type: "snapshotRecovered", shardId, replicaId, index: meta.index });
   }
 
@@ -281,6 +281,10 @@ export class Snapshotter {
     const { env, latency } = this.#ports;
     const beganMs = env.now();
     const { rsm, shardId, replicaId } = this.#replica;
+    // Masters plan with the space of two snapshots, so the older one goes before a third is written.
+    const newest = this.#newest;
+    if (newest !== undefined && !again && newest.sizeBytes > LIMITS.snapshotSmallBytesMax)
+      await this.#prune(newest, 1, false);
     const entryBytes = this.#mark();
     const meta = await rsm.saveSnapshot(this.#signal, again);
     // If the replica has stopped in the meantime, the record could reach the log after its next start, or after its
@@ -297,7 +301,7 @@ export class Snapshotter {
       this.#replica.raft.snapshotCreated(meta, compactTo);
       this.#ports.events({ type: "snapshotCreated", shardId, replicaId, index: meta.index });
       this.#compacted(compactTo);
-      this.#prune(meta, options.dropsOlder === true ? 1 : undefined);
+      void this.#prune(meta, options.dropsOlder === true ? 1 : undefined);
     }
     latency.saveSnapshot.observe(env.now() - beganMs);
     return meta.index;
@@ -327,15 +331,16 @@ export class Snapshotter {
     });
   }
 
-  #prune(meta: SnapshotMeta, kept: number = LIMITS.snapshotsKeptMax): void {
+  #prune(meta: SnapshotMeta, kept: number = LIMITS.snapshotsKeptMax, isAnnounced = true): Promise<void> | undefined {
     const { shardId, replicaId, config } = this.#replica;
-    if (config.isWitness) return;
+    if (config.isWitness) return undefined;
     const { snapshots, events } = this.#ports;
     const pruned = snapshots.prune(shardId, replicaId, meta, kept).then(
-      () => events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }),
+      () => (isAnnounced ? events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }) : undefined),
       (error: unknown) => this.#warn(error, "removing old snapshots failed"),
     );
     this.#pruning = this.#pruning?.then(() => pruned) ?? pruned;
+    return pruned;
   }
 
   /** Aborted when the replica stops. */

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ValueReader } from "../../../shared/objects/value.js";
+import { ONLY_DELETES } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { stageEntry, sweepEntry } from "../state/data-changes.js";
@@ -9,7 +10,6 @@ import { EntryKind, LEVEL_4, readKind } from "../state/entry.js";
 import { forgetEntry } from "../state/given-up.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
 import { effectsEntry } from "../state/task-changes.js";
-import { ONLY_DELETES } from "../../../shared/types/capacity.js";
 
 const addsNothing = (entry: Uint8Array): boolean => new ObjectShards([]).machine(1)[ONLY_DELETES](entry);
 

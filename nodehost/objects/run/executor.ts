@@ -28,7 +28,7 @@ import type { ObjectName } from "../state/expiry.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
 import { type Envelope, shownName, TaskKind } from "../state/task.js";
-import { objectOf, type Task } from "../state/task-store.js";
+import { bytesOf, objectOf, type Task } from "../state/task-store.js";
 import { type Application, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
@@ -150,8 +150,9 @@ export class Executor {
   readonly #queues = new Map<string, Map<string, Queue>>();
   #queueCount = 0;
   #queuesMax = IDLE_QUEUES;
-  /** Queues whose commands run in the next turn. */
+  /** Queues whose commands run in the next turn, or as soon as the host has room for their outcomes. */
   #ready: Queue[] = [];
+  #isScheduled = false;
   /** The entries under way. Not a Set, whose outgrown tables would keep their calls alive until a full collection. */
   readonly #proposed: (readonly Group[])[] = [];
   /** The commands that wait for the end of their expired object, by its type and key. */
@@ -281,13 +282,22 @@ export class Executor {
   #runSoon(queue: Queue): void {
     queue.busy = true;
     this.#ready.push(queue);
-    if (this.#ready.length === 1) this.#replica.env.timers.soon(() => this.#turn());
+    this.#schedule();
   }
+
+  /** Returns false if nothing is left to run. */
+  readonly #schedule = (): boolean => {
+    if (this.#ready.length === 0) return false;
+    if (!this.#isScheduled) this.#replica.env.timers.soon(() => this.#turn());
+    this.#isScheduled = true;
+    return true;
+  };
 
   /** Runs the waiting commands of all objects that have no outcome under way, and proposes the outcomes. */
   #turn(): void {
     const ready = this.#ready;
     this.#ready = [];
+    this.#isScheduled = false;
     try {
       this.#replica.checkReadable();
       checkStillRuns("command", this.#replica.machine);
@@ -313,6 +323,11 @@ export class Executor {
         this.#runSoon(queue);
         continue;
       }
+      const next = this.#accepts === "nothing" ? undefined : queue.waiting.find(isOpen);
+      if (next !== undefined && !capacity.hasRoom(bytes + argumentBytesOf(next))) {
+        this.#ready.push(queue);
+        continue;
+      }
       const group = this.#runUnlessDamaged(queue, now, endMs);
       if (group === undefined) {
         queue.busy = false;
@@ -327,6 +342,7 @@ export class Executor {
       bytes = 0;
     }
     if (groups.length > 0) this.#propose(groups, now);
+    if (this.#ready.length > 0) capacity.wait(this.#schedule);
   }
 
   #refuseWaiting(queue: Queue, error: OpError): void {
@@ -481,11 +497,15 @@ export class Executor {
     this.#courier.blockReason(message, Sender.Caller);
 
   readonly #untilRoom: Backpressure = () =>
-    this.#replica.capacity.accepts() === "deletions" ? this.#replica.capacity.refuse().message : undefined;
+    this.#replica.capacity.accepts() === "all" ? undefined : this.#replica.capacity.refuse().message;
+
+  readonly #untilAccepted: Backpressure = () =>
+    this.#replica.capacity.accepts() === "nothing" ? this.#replica.capacity.refuse().message : undefined;
 
   /** Undefined if the task must wait for room. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
-    const ended = runTask(task, batch, this.#parts, this.#accepts === "deletions" ? this.#untilRoom : undefined);
+    const untilRoom = this.#accepts === "all" ? undefined : this.#untilRoom;
+    const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilRoom);
     if (typeof ended !== "function") return ended;
     this.#blocked.set(task, ended);
     return undefined;
@@ -625,6 +645,14 @@ export class Executor {
       if (this.#openCount > 0) this.#sweepLater();
     });
   }
+}
+
+function isOpen({ open }: Pending): boolean {
+  return open;
+}
+
+function argumentBytesOf({ work }: Pending): number {
+  return "call" in work ? work.call.args.length : bytesOf(work);
 }
 
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */

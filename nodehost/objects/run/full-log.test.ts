@@ -1,4 +1,4 @@
-/** A shard that fills the log of its host refuses commands without running them. */
+/** A command does not run while its host would not take the outcome. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
@@ -23,4 +23,21 @@ test("commands are refused before they run, and run again once the log has room"
   assert.equal(runs, 1);
   shards.logRefusal = undefined;
   assert.equal(await shards.call("a", "add", []), 2);
+});
+
+test("commands wait for room among the writes under way, in their order and within their timeout", async () => {
+  const List = defineObject("list", {
+    initial: () => ({ items: [] as number[] }),
+    commands: { add: ({ state }, item: number) => state.items.push(item) },
+  });
+  const shards = new ObjectShards([List]);
+  shards.hasRoom = false;
+  const late = assert.rejects(shards.send("a", "add", [0]), { code: "DL_ERR_TIMEOUT", outcome: "rejected" });
+  await shards.world.run(9_000);
+  const lengths = Promise.all([1, 2].map((item) => shards.send("a", "add", [item])));
+  await shards.world.until(late);
+  shards.hasRoom = true;
+  assert.equal(shards.resume?.(), true);
+  assert.deepEqual(await shards.world.until(lengths), [1, 2]);
+  assert.equal(shards.resume?.(), false);
 });

@@ -46,7 +46,7 @@ export class Maintenance {
     }
     this.#replica.checkReadable();
     // A full disk refuses the fill, which must not hold up the sweep.
-    const isFull = this.#replica.capacity.accepts() === "deletions" && stops("full", "upkeep");
+    const isFull = this.#replica.capacity.accepts() !== "all" && stops("full", "upkeep");
     const fill = this.#filler.next(isFull);
     const { data } = machine;
     const abandoned = this.#abandoned();

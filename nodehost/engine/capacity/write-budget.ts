@@ -1,0 +1,72 @@
+/**
+ * Bounds the bytes of the writes that are under way on a host: proposed, and not applied yet. They reach the heap before
+ * any measurement can refuse them, so without a bound a burst of large writes ends the process.
+ *
+ * A replica may have as much under way as is still free, so the largest users are held back first. Small writes of a
+ * replica that has little under way pass until twice the budget is used.
+ */
+import type { Replica } from "../replica.js";
+import type { RequestState } from "../requests/requests.js";
+
+const SMALL_BYTES = 64 * 1024;
+/** Smaller requests are not counted, which saves a listener for each. requests/admission.ts bounds their number. */
+const COUNTED_BYTES_MIN = 4 * 1024;
+
+export interface BudgetSource {
+  /** The budget of the host at present. 0 holds back all writes. */
+  readonly writeBytesMax: number;
+  /** Called when counted writes have ended, and may have made the heap grow. */
+  onWritten(bytes: number): void;
+}
+
+export class WriteBudget {
+  readonly #source: BudgetSource;
+  readonly #own = new Map<Replica, number>();
+  /** The replica that has waited longest comes first. Each function returns false if nothing waits any more. */
+  readonly #waiting = new Map<Replica, () => boolean>();
+  #bytes = 0;
+
+  constructor(source: BudgetSource) {
+    this.#source = source;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** A write may exceed the budget by its own size, so that no write is too large for ever. */
+  hasRoom(replica: Replica, bytes: number): boolean {
+    const { writeBytesMax } = this.#source;
+    // A request that has timed out is no longer counted, but its entry may still be applied.
+    const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
+    return own + bytes <= SMALL_BYTES ? this.#bytes < 2 * writeBytesMax : own < writeBytesMax - this.#bytes;
+  }
+
+  /** Counts the bytes until the request ends. */
+  take(replica: Replica, request: RequestState, bytes: number): void {
+    if (bytes < COUNTED_BYTES_MIN) return;
+    this.#waiting.delete(replica);
+    this.#add(replica, bytes);
+    request.onSettled(() => {
+      this.#add(replica, -bytes);
+      this.#source.onWritten(bytes);
+      this.wake();
+    });
+  }
+
+  /** Calls `resume` whenever there may be room, until the replica writes or `resume` returns false. */
+  wait(replica: Replica, resume: () => boolean): void {
+    this.#waiting.set(replica, resume);
+  }
+
+  wake(): void {
+    for (const [replica, resume] of this.#waiting) if (!resume()) this.#waiting.delete(replica);
+  }
+
+  #add(replica: Replica, bytes: number): void {
+    const own = (this.#own.get(replica) ?? 0) + bytes;
+    this.#bytes += bytes;
+    if (own === 0) this.#own.delete(replica);
+    else this.#own.set(replica, own);
+  }
+}
