@@ -27,10 +27,13 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   const fails = ctx.host(hostId)?.fails === true;
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
-  if (live || operation.kind === "move" || ctx.view.detector.failingAlike !== undefined) return undefined;
+  if (live || ctx.view.detector.failingAlike !== undefined) return undefined;
   const { operationId, step } = operation;
   const setback = setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step, key: `${operationId}` });
-  if (setback === undefined || !hasOtherHost(ctx, facts, operation, setback.kind === "slow")) return undefined;
+  if (setback === undefined) return undefined;
+  // A move is not urgent: it may be slow, and needs no other host to be given up.
+  const isSlow = setback.kind === "slow";
+  if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (setback.kind === "stands") return `the new replica has got no further for ${spanText(setback.forMs)}`;
   const speeds = [setback.bytesPerSecond, setback.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LONG_MS, settled } from "../../../test/planner/balance-kit.js";
+import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
 import { type Operation, type OperationKind, type ShardSpec, type StepKind, targetOf } from "../../db/index.js";
 import { waitsText } from "../wait-text.js";
@@ -229,4 +230,13 @@ test("a drained voter stays if its successor dies after the promotion", () => {
   assert.deepEqual([...shardOf(world).membership.removed], [replicaId]);
   assert.ok(world.runUntil(() => world.whole && !followers(world).includes(old), LONG_MS));
   assert.deepEqual(world.violations, []);
+});
+
+test("a move ends when its target reports, but never starts the replica", () => {
+  const world = ready();
+  open(world, "move", followers(world)[0]);
+  const { operationId } = reach(world, "join");
+  world.lose = (what) => what === "request";
+  assert.ok(world.runUntil(() => !world.state.operations.has(operationId), CONFIG.progressMs + 2_000));
+  assert.match(world.state.history.at(-1)?.note ?? "", /has got no further/);
 });
