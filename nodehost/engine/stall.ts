@@ -8,10 +8,19 @@ import type { TimeMs } from "../../shared/types/ids.js";
 /** A longer gap between two calls of `note` is a stall. */
 const STALL_TICKS = 2;
 /**
- * Maximum number of ticks of a gap that count towards election timeouts. A host handles all messages that have arrived
- * in each round of its event loop, so an election timeout always covers a few rounds, however long each one takes.
+ * Maximum number of ticks that count towards election timeouts between two ticks of the host. A host handles all messages
+ * that have arrived in each round of its event loop, so an election timeout always covers a few rounds, however long each
+ * one takes.
  */
-const ROUND_TICKS = 4;
+const ROUND_TICKS = 2;
+
+/**
+ * For how long a host may neither send nor answer heartbeats. A busy peer judges before it reads the messages of its
+ * latest round, so that round adds to the silence. One more tick is left for the network, and for rounds that vary.
+ */
+export function silenceMaxMs(electionTicks: number, tickMs: number): number {
+  return (electionTicks - ROUND_TICKS - 1) * tickMs;
+}
 
 export class StallWatch {
   readonly #tickMs: number;
@@ -19,6 +28,8 @@ export class StallWatch {
   #startMs: TimeMs = Number.NEGATIVE_INFINITY;
   #endMs: TimeMs = Number.NEGATIVE_INFINITY;
   #lostMs = 0;
+  /** The time since the last tick that is not lost. */
+  #countedMs = 0;
 
   constructor(tickMs: number, nowMs: TimeMs) {
     this.#tickMs = tickMs;
@@ -30,14 +41,17 @@ export class StallWatch {
     return this.#lostMs;
   }
 
-  /** Must be called at least once per tick. Returns true if a stall has just ended. */
-  note(nowMs: TimeMs): boolean {
+  /** Must be called at each tick, and before each turn. Returns true if a stall has just ended. */
+  note(nowMs: TimeMs, at: "tick" | "turn"): boolean {
     const stalled = nowMs - this.#aliveMs > STALL_TICKS * this.#tickMs;
     if (stalled) {
       this.#startMs = this.#aliveMs;
       this.#endMs = nowMs;
-      this.#lostMs += Math.max(0, nowMs - this.#aliveMs - ROUND_TICKS * this.#tickMs);
     }
+    const passedMs = this.#countedMs + nowMs - this.#aliveMs;
+    const countedMs = Math.min(passedMs, ROUND_TICKS * this.#tickMs);
+    this.#lostMs += passedMs - countedMs;
+    this.#countedMs = at === "tick" ? 0 : countedMs;
     this.#aliveMs = nowMs;
     return stalled;
   }

@@ -77,9 +77,9 @@ export class TurnLoop {
   tick(nowMs: TimeMs): void {
     const { hosts, stall, context } = this.#parts;
     this.#counts.ticks += 1;
-    this.#pace.tick();
-    const stalled = stall.note(nowMs) || this.#stalled;
+    const stalled = stall.note(nowMs, "tick") || this.#stalled;
     this.#stalled = false;
+    this.#pace.tick(stalled);
     for (const replica of this.#deadlines.take(nowMs)) {
       replica.tick(nowMs);
       if (!replica.scheduled) this.#deadlines.arm(replica);
@@ -97,7 +97,7 @@ export class TurnLoop {
   #run(): number {
     const { hosts, stall, context } = this.#parts;
     const nowMs = context.now();
-    if (stall.note(nowMs)) this.#stalled = true;
+    if (stall.note(nowMs, "turn")) this.#stalled = true;
     hosts.wakeSome(nowMs);
     const ready = this.#ready;
     this.#ready = [];

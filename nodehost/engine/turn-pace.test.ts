@@ -99,6 +99,14 @@ test("a slow disk delays turns only for a limited time, and then not again for a
   assert.equal(host.turnOf(50), 4, "the append ended in time after all");
 });
 
+test("a host whose rounds take several ticks does not wait for an append", () => {
+  const host = new Host();
+  host.writing = true;
+  host.turnOf(50);
+  host.pace.tick(true);
+  assert.equal(host.turnOf(50), 2);
+});
+
 test("nothing runs after close", () => {
   const host = new Host();
   host.pace.want();

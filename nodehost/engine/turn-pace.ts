@@ -64,8 +64,10 @@ export class TurnPace {
     if (this.#waitTimer !== undefined) this.begin();
   }
 
-  tick(): void {
-    if (this.#hurryTicks > 0) this.#hurryTicks -= 1;
+  /** `stalled`: rounds of the event loop take several ticks. A wait would delay heartbeats by a whole such round. */
+  tick(stalled = false): void {
+    if (stalled) this.#hurryTicks = HURRY_TICKS;
+    else if (this.#hurryTicks > 0) this.#hurryTicks -= 1;
   }
 
   stop(): void {
