@@ -13,7 +13,6 @@ import { splitFigures } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
-import { inSlices } from "../../shared/env/time-slices.js";
 import { errorText } from "../../shared/errors.js";
 
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
@@ -119,9 +118,11 @@ function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | 
     show();
   } else if (env.now() >= (scrapes.forecastDueMs ?? 0)) {
     scrapes.forecastDueMs = env.now() + FORECAST_EVERY_MS;
-    inSlices(env.timers, roomNotes(leading.view, leading.plan)).then(show, (error: unknown) =>
-      env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
-    );
+    master.slicer
+      .run(roomNotes(leading.view, leading.plan), "background")
+      .then(show, (error: unknown) =>
+        env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
+      );
   }
 }
 

@@ -7,7 +7,6 @@ import { bindServer, closeServer } from "../../nodehost/index.js";
 import { Access, CallLimits, demandRole, Guard, portWarning } from "../../shared/access/index.js";
 import { publicServer } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
-import { inSlices } from "../../shared/env/time-slices.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
@@ -108,7 +107,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   };
   const lookHere = async (question: string): Promise<string> => {
     const own = leadingOf(master);
-    if (own !== undefined) return await look(lookingAt(env, master, own), question);
+    if (own !== undefined) return await look(lookingAt(master, own), question);
     const context = { signal: AbortSignal.timeout(LOOK_TIMEOUT_MS), metadata: new Metadata() };
     return (await forwarder.forward(MASTER_SERVICE.look, { question }, context)).json;
   };
@@ -140,11 +139,11 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
           };
         }
       }
-      const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
-      const room = own && (await inSlices(env.timers, roomNotes(own.view, own.plan)));
+      const counts = own && (await master.slicer.run(shardCounts(own.view, own.plan), "urgent"));
+      const room = own && (await master.slicer.run(roomNotes(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
-      const keyspaces = own === undefined ? [] : (await inSlices(env.timers, keyspaceFigures(own.view))).map(summaryOf);
+      const keyspaces = own ? (await master.slicer.run(keyspaceFigures(own.view), "urgent")).map(summaryOf) : [];
       return {
         ...statusOf(master, version, { leading: own, counts, room, why: "" }),
         natsServers,
@@ -168,7 +167,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     }),
     getPlan: forwarder.atLeader(MASTER_SERVICE.getPlan, leading, (request, own) => planShown(own, request)),
     look: forwarder.atLeader(MASTER_SERVICE.look, leading, async ({ question }, own) => {
-      return { json: await look(lookingAt(env, master, own), question) };
+      return { json: await look(lookingAt(master, own), question) };
     }),
     ...orders(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
@@ -297,8 +296,8 @@ function leadingOf(master: Master): Leading | undefined {
   return view === undefined || plan === undefined ? undefined : { view, plan };
 }
 
-function lookingAt({ timers }: Env, master: Master, leading: Leading): Looking {
+function lookingAt(master: Master, leading: Leading): Looking {
   const { deploymentId, timing } = master.options;
   const about = { deploymentId, masterId: master.replicaId, masters: master.members(), downAfterMs: timing.downMs };
-  return { ...leading, timers, about, protection: () => protectionOf(master, leading.view) };
+  return { ...leading, slicer: master.slicer, about, protection: () => protectionOf(master, leading.view) };
 }

@@ -4,9 +4,9 @@
  */
 
 import { invalid } from "../../shared/codec/arguments.js";
-import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
+import type { Sliced } from "../../shared/sliced.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areFirstSlots,
@@ -66,7 +66,9 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
   checkOwn(known, r);
   const isLost = view.detector.mayPlan && known.some((shard) => hasLostItsHost(view, shard));
   const isNew = known.length === 0 || isLost;
-  const places = isNew ? await inSlices(env.timers, firstPlaces(view, spec, count, env.random.int(2 ** 30))) : [];
+  const places = isNew
+    ? await master.slicer.run(firstPlaces(view, spec, count, env.random.int(2 ** 30)), "urgent")
+    : [];
   if (r.dryRun) return { shards: [], finished: false };
   if (isLost) await master.store.commit(discardOf(known, r, atMs));
   if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, ...bounds, atMs });

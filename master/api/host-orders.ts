@@ -6,8 +6,8 @@
 
 import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
-import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
+import type { Sliced } from "../../shared/sliced.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -49,7 +49,7 @@ export async function setHostState(context: OrderContext, request: HostStateRequ
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = chosenHosts(context.view, given);
   if (Object.keys(request.labels).length > 0) throw invalid("labels are given, expected none: a host has its own");
-  const { commands, plan, against } = await inSlices(context.env.timers, orderOf(context, request, hosts));
+  const { commands, plan, against } = await context.master.slicer.run(orderOf(context, request, hosts), "urgent");
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
   const lines =

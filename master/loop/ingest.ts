@@ -12,7 +12,10 @@ import {
   resultSubject,
 } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { Sliced } from "../../shared/sliced.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import { FEATURE_LEVEL, HOSTS_LEVEL_MIN } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -28,10 +31,10 @@ import {
 } from "../../shared/wire/index.js";
 import type { DeploymentClock, FailureDetector, Mismatch, ObservationImage, ReportVerdict } from "../detect/index.js";
 import type { Dispatcher } from "./request-dispatch.js";
-import { Lane } from "./task-lane.js";
 
 export interface IngestOptions {
   readonly env: Env;
+  readonly slicer: Pick<Slicer, "run">;
   readonly bus: Bus;
   readonly deploymentId: number;
   readonly detector: FailureDetector;
@@ -76,7 +79,8 @@ export class Ingest {
   readonly #pulls = new Map<HostId, number>();
   /** Hosts whose deltas do not match the image, because earlier data is missing. */
   readonly #incomplete = new Set<HostId>();
-  readonly #lane: Lane;
+  /** Reports that are not read yet. Those of a host must be processed in their order, whatever their size. */
+  readonly #waiting: Sliced<void>[] = [];
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
   /** Time of the last delta that a host of an older version sent before its first full report. */
@@ -84,7 +88,6 @@ export class Ingest {
 
   constructor(options: IngestOptions) {
     this.#options = options;
-    this.#lane = new Lane(options.env);
   }
 
   /** Number of invalid messages. */
@@ -101,7 +104,7 @@ export class Ingest {
   }
 
   start(): void {
-    const { bus, deploymentId } = this.#options;
+    const { bus, deploymentId, slicer } = this.#options;
     const drop = ({ subject }: BusMessage, error: unknown): void => {
       this.#malformed += 1;
       this.#options.env.logger.warn({ subject, error: errorText(error) }, "message from the bus dropped");
@@ -113,17 +116,18 @@ export class Ingest {
         drop(message, error);
       }
     };
-    function* slices(handle: (message: BusMessage) => Generator<void>, message: BusMessage): Generator<void> {
+    function* steps(handle: (message: BusMessage) => Sliced<void>, message: BusMessage): Sliced<void> {
       try {
         yield* handle(message);
       } catch (error) {
         drop(message, error);
       }
     }
-    // The reports of a host must be processed in their order, whatever their size.
-    const inTurn = (handle: (message: BusMessage) => Generator<void>) => (message: BusMessage) => {
-      const isTaken = this.#lane.add(slices(handle, message));
-      if (!isTaken && !this.#isBehind) drop(message, `${this.#lane.length} wait to be read; so are those that follow`);
+    const inTurn = (handle: (message: BusMessage) => Sliced<void>) => (message: BusMessage) => {
+      const isTaken = this.#waiting.length < LIMITS.reportsWaitingMax;
+      if (isTaken && this.#waiting.push(steps(handle, message)) === 1) void slicer.run(this.#readAll(), "urgent");
+      if (!isTaken && !this.#isBehind)
+        drop(message, `${this.#waiting.length} wait to be read; so are those that follow`);
       this.#isBehind = !isTaken;
     };
     this.#subscriptions = [
@@ -152,11 +156,19 @@ export class Ingest {
 
   stop(): void {
     for (const subscription of this.#subscriptions) subscription.close();
-    this.#lane.stop();
+    this.#waiting.length = 0;
   }
 
-  /** Decodes the report in slices, but applies it in one, so that no partial report is visible. */
-  *#report(message: BusMessage): Generator<void> {
+  /** Yields before the first step, too, because hundreds of reports may arrive in one round of the event loop. */
+  *#readAll(): Sliced<void> {
+    while (this.#waiting.length > 0) {
+      yield;
+      if (this.#waiting[0]?.next().done === true) this.#waiting.shift();
+    }
+  }
+
+  /** Decodes the report in steps, but applies it in one, so that no partial report is visible. */
+  *#report(message: BusMessage): Sliced<void> {
     const { env, detector, image, deploymentId } = this.#options;
     const info = yield* readNodeHostInfo(message.payload);
     if (info.deploymentId !== deploymentId) return;
@@ -179,8 +191,8 @@ export class Ingest {
    * A delta does not count as a sign of life until this master has a full report of the host. Otherwise the replicas
    * that the delta omits would look lost.
    */
-  // biome-ignore lint/correctness/useYield: one slice
-  *#delta(message: BusMessage): Generator<void> {
+  // biome-ignore lint/correctness/useYield: one step
+  *#delta(message: BusMessage): Sliced<void> {
     const { env, detector, image, deploymentId } = this.#options;
     const delta = decodeHostDelta(message.payload);
     const { info } = delta;
@@ -248,7 +260,7 @@ export class Ingest {
 
   /** Limits the number of hosts that are asked for data at the same time, so that a new leader is not overloaded. */
   #mayPull(hostId: HostId): boolean {
-    if (this.#lane.length > WAITING_MAX) return false;
+    if (this.#waiting.length > WAITING_MAX) return false;
     const nowMs = this.#options.env.now();
     for (const [other, askedMs] of this.#pulls) if (nowMs - askedMs > PULL_LEASE_MS) this.#pulls.delete(other);
     if (this.#pulls.size >= PULLS_MAX) return false;

@@ -1,7 +1,9 @@
 /** Tests how the leading master paces its plans, and which plans it discards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Logger, silentLogger } from "../../shared/env/env.js";
+import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
+import type { Priority } from "../../shared/env/slicer.js";
+import { atOnce, type Sliced } from "../../shared/sliced.js";
 import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/planner/planner-data-plane.js";
 import { World } from "../../test/planner/planner-world.js";
@@ -10,9 +12,10 @@ import { LeaderLoop } from "./leader-loop.js";
 const CYCLE_MS = 100;
 /** The number of shards that every plan checks in rotation (dirty-shards.ts). */
 const SHARDS = 199;
+const SLICES = 6;
 
 /**
- * A leader of 3 hosts and healthy shards. A plan yields several times, and each time `sliceMs` pass. `commands`: each
+ * A leader of 3 hosts and healthy shards. A plan has several slices, and each takes `sliceMs`. `commands`: each
  * plan commits a command.
  */
 function rig(sliceMs: number, commands = false, logger = silentLogger) {
@@ -28,21 +31,25 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
     planned.step();
   }
   const { detector } = planned.view();
-  const state = { gaps: 0, slices: 0, stalls: false, isLarge: false, proposed: new Set<string>() };
+  const state = { gaps: 0, stalls: false, isLarge: false, proposed: new Set<string>() };
   const view = () => {
     const db = planned.state.view();
     if (!state.isLarge) return db;
     return { ...db, shards: Object.create(db.shards, { size: { value: 300_000 } }) };
   };
   const plans: { readonly beginMs: number; readonly endMs: number }[] = [];
-  const soon = (call: () => void) => {
-    state.slices += 1;
-    // Early in the plan, so that shard 0 confirms the leadership again long before the plan ends.
-    if (state.stalls && state.slices === 1) state.gaps += 1;
-    return env.timers.after(sliceMs, call);
+  const run = async <T>(work: Sliced<T>, priority: Priority): Promise<T> => {
+    const result = atOnce(work);
+    for (let slice = 0; priority === "urgent" && slice < SLICES; slice++) {
+      // Early in the plan, so that shard 0 confirms the leadership again long before the plan ends.
+      if (state.stalls && slice === 0) state.gaps += 1;
+      await pause(env.timers, sliceMs);
+    }
+    return result;
   };
   const loop = new LeaderLoop({
-    env: { ...env, timers: { ...env.timers, soon } },
+    env,
+    slicer: { run },
     store: {
       leadership: () => ({ leading: true, leaderId: 1, term: 3 }),
       lineage: () => 0,
@@ -55,9 +62,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       },
     },
     detector: {
-      onLeadership: () => {
-        state.slices = 0;
-      },
+      onLeadership: () => {},
       gapsUntil: () => state.gaps,
       setHosts: () => {},
       setMaintenances: () => {},
@@ -82,7 +87,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
     onCycle: () => {},
     onStep: (step) => {
       const endMs = world.nowMs;
-      if (step === "planned") plans.push({ beginMs: endMs - state.slices * sliceMs, endMs });
+      if (step === "planned") plans.push({ beginMs: endMs - SLICES * sliceMs, endMs });
     },
   });
   loop.start();

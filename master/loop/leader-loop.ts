@@ -6,7 +6,7 @@
  * carry the (lineage, term) of the leadership under which they were planned.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import { inSlices } from "../../shared/env/time-slices.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -37,6 +37,7 @@ import type { Dispatcher } from "./request-dispatch.js";
 
 export interface LoopOptions {
   readonly env: Env;
+  readonly slicer: Pick<Slicer, "run">;
   readonly store: Pick<Store, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
   readonly detector: Pick<
     FailureDetector,
@@ -291,9 +292,12 @@ export class LeaderLoop {
 
   /** The first look at all shards of a large deployment takes a second, for which no plan waits. */
   #watchSpread({ db }: PlanView): void {
-    const { timers, logger } = this.#options.env;
-    this.#spreading ??= inSlices(timers, this.#spread.update(db))
-      .catch((error: unknown) => logger.error({ error: errorText(error) }, "the spread of the shards was not checked"))
+    const { slicer, env } = this.#options;
+    this.#spreading ??= slicer
+      .run(this.#spread.update(db), "background")
+      .catch((error: unknown) =>
+        env.logger.error({ error: errorText(error) }, "the spread of the shards was not checked"),
+      )
       .finally(() => {
         this.#spreading = undefined;
       });
@@ -383,11 +387,11 @@ export class LeaderLoop {
   }
 
   async #makePlan(view: PlanView): Promise<Plan> {
-    const { env, image } = this.#options;
+    const { env, image, slicer } = this.#options;
     const startMs = env.now();
     const look = this.#dirtyShards.look(view, image.takeChanged());
     const seed = env.random.int(0x7fffffff);
-    const plan = await inSlices(env.timers, planSliced({ ...view, look }, view.detector.effectiveMs, seed));
+    const plan = await slicer.run(planSliced({ ...view, look }, view.detector.effectiveMs, seed), "urgent");
     this.#planMs = env.now() - startMs;
     this.#dirtyShards.settle(plan);
     return plan;

@@ -8,6 +8,7 @@ import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../
 import { signedBus } from "../../shared/bus/signed-bus.js";
 import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -117,6 +118,8 @@ const FAULT_INTERVAL_MS = 500;
 export class Master {
   readonly options: MasterOptions;
   readonly store: Store;
+  /** Shared with the replica of shard 0, whose election timeout bounds the slices. */
+  readonly slicer: Slicer;
   readonly detector: FailureDetector;
   readonly image: ObservationImage;
   readonly loop: LeaderLoop;
@@ -178,17 +181,18 @@ export class Master {
     const bus = signedBus(options.bus, { mutualTls, signatures, env, onRefused });
     this.options = { ...options, bus };
     this.store = store;
+    this.slicer = store.host.slicer;
     this.#versionLog = new VersionLog(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.image = new ObservationImage(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new Dispatcher(bus, env, deploymentId);
-    const { detector, image } = this;
+    const { detector, image, slicer } = this;
     const config = { ...derivePlanConfig(timing), ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs, move: options.move });
-    const parts = { env, store, detector, image, dispatcher, bootstrapGuard };
+    const parts = { env, slicer, store, detector, image, dispatcher, bootstrapGuard };
     this.spares = new SpareMasters({
       env,
       store,
@@ -230,6 +234,7 @@ export class Master {
       snapshotRate: () => store.view().snapshotRate,
       featureLevel: () => store.view().featureLevel,
       env,
+      slicer,
       bus,
       deploymentId,
       detector,

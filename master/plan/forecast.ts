@@ -3,6 +3,7 @@
  * not leave, whether there is room), of the absence of hosts (which shards would lose their quorum), and of a changed
  * spec. It must use the planner's own rules.
  */
+import type { Sliced } from "../../shared/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
@@ -38,26 +39,18 @@ export interface DrainForecast extends Found {
   readonly members: number;
 }
 
-/** A forecast looks at every shard, so it yields regularly to the event loop. */
-type Forecast<T> = Generator<void, T, undefined>;
-const SHARDS_PER_SLICE = 2_048;
-const MOVED_PER_SLICE = 16;
-
-export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Forecast<DrainForecast> {
+export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Sliced<DrainForecast> {
   const db = withHosts(view.db, hostIds, { draining: true });
   const ctx = new PlanContext({ ...view, db }, nowMs, 0);
   const leaving = new Set(hostIds);
   const found: Found = { blocked: [], delayed: [], crowded: [], arrivals: new Map(), short: new Set() };
   let members = 0;
-  let looked = 0;
   for (const shard of db.shards.values()) {
-    looked += 1;
-    if (looked % SHARDS_PER_SLICE === 0) yield;
+    yield;
     if (shard.tombstone) continue;
     const moving = membersOn(ctx, shard, leaving);
     members += moving.length;
     if (moving.length === 0) continue;
-    if (members % MOVED_PER_SLICE === 0) yield;
     const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
     const { shardId } = shard;
     const passing = facts === undefined ? "it is still being created" : whyLater(facts);
@@ -232,18 +225,12 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
 }
 
 /** Shards that would lose their quorum while these hosts are down. Shards without a quorum now are not included. */
-export function* forecastAbsence(
-  view: PlanView,
-  nowMs: number,
-  hostIds: readonly HostId[],
-): Forecast<readonly Reason[]> {
+export function* forecastAbsence(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Sliced<readonly Reason[]> {
   const ctx = new PlanContext(view, nowMs, 0);
   const away = new Set(hostIds);
   const lost: Reason[] = [];
-  let looked = 0;
   for (const shard of view.db.shards.values()) {
-    looked += 1;
-    if (looked % SHARDS_PER_SLICE === 0) yield;
+    yield;
     if (shard.tombstone || shard.confirmed === undefined || membersOn(ctx, shard, away).length === 0) continue;
     const { members, quorum } = shardFacts(ctx, shard, shard.confirmed);
     const live = members.filter((m) => m.live && m.role !== "nonVoting");

@@ -2,6 +2,7 @@
  * Creates the shards that keyspaces lack. Each command names its range, so a repeated one creates nothing, and a
  * keyspace becomes complete whatever interrupts its creation.
  */
+import type { Sliced } from "../../shared/sliced.js";
 import type { PlanContext } from "./context.js";
 import { placeShard } from "./placement/placement.js";
 import { commit } from "./repair/host-requests.js";
@@ -10,15 +11,13 @@ import type { Wait } from "./waits.js";
 
 /** Number of shards that one pass creates. The next pass follows at once. */
 const AT_ONCE = 64;
-/** Each placement looks at all hosts. */
-const PLACEMENTS_PER_SLICE = 4;
 
 interface Missing {
   readonly actions: readonly PlannedAction[];
   readonly waits: readonly Wait[];
 }
 
-export function* missingShards(ctx: PlanContext): Generator<void, Missing, undefined> {
+export function* missingShards(ctx: PlanContext): Sliced<Missing> {
   const actions: PlannedAction[] = [];
   const waits: Wait[] = [];
   if (!ctx.mayPlan) return { actions, waits };
@@ -35,7 +34,7 @@ export function* missingShards(ctx: PlanContext): Generator<void, Missing, undef
       const atMs = ctx.view.wallClockMs;
       const command = { kind: "createKeyspaceShard", keyspace: name, firstSlot, places, atMs } as const;
       actions.push(commit(0, command, `keyspace ${name} has no shard for the slots from ${firstSlot} on`));
-      if (actions.length % PLACEMENTS_PER_SLICE === 0) yield;
+      yield;
     }
   }
   return { actions, waits };

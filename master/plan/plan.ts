@@ -9,6 +9,7 @@
  * balance. Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
+import { atOnce, type Sliced } from "../../shared/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import {
@@ -36,8 +37,6 @@ import { growKeyspaces } from "./split/growth.js";
 import type { NotDone, Plan, PlannedAction, PlanView, ShardStatus } from "./types.js";
 import { finding, NO_WAITS, type ReliefObstacle, type Wait } from "./waits.js";
 
-const SHARDS_PER_SLICE = 64;
-const WISHES_PER_SLICE = 4;
 const CONFIRM_BATCH = 64;
 
 export function plan(view: PlanView, nowMs: number, seed: number): Plan {
@@ -54,8 +53,8 @@ interface Wanting {
   readonly sinceMs: number;
 }
 
-/** Like `plan`, in slices of a few milliseconds. The leader loop returns to the event loop at each `yield`. */
-export function* planSliced(view: PlanView, nowMs: number, seed: number): Generator<void, Plan, undefined> {
+/** Like `plan`, in steps between which the leader loop may return to the event loop. */
+export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced<Plan> {
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;
   if (!detector.connected) {
@@ -68,7 +67,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const notDone: NotDone[] = ctx.restraints.map(ofPlanner);
   const tombstones = new TombstoneCollector(ctx);
   const { passes, statuses, open, ailing, leaderless } = yield* passAll(ctx, tombstones);
-  // The following functions look at all hosts, so they get a slice of their own.
+  // The following functions look at all hosts, so they are steps of their own.
   yield;
   const news = [...registrations(ctx), ...replicaIds(view)];
   yield;
@@ -77,10 +76,9 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const backlog: Backlog = { inAll: 0, perHost: 0 };
   // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
   if (replicaIds(view).length === 0) {
-    for (const [i, { pass }] of wanting.entries()) {
+    for (const { pass } of wanting) {
       opened.push(...openWanted(ctx, pass, statuses, backlog));
-      // Each placement looks at all hosts.
-      if (i % WISHES_PER_SLICE === 0) yield;
+      yield;
     }
     notDone.push(...backlogWaits(view, backlog, ctx.repairsOpen, repairsMaxOf(view)).map(ofPlanner));
     for (const more of [yield* missingShards(ctx), growKeyspaces(ctx)]) {
@@ -117,9 +115,8 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);
   const shards = yield* inOrder(statuses, db.nextShardId);
   let unavailable = 0;
-  for (const [i, status] of shards.entries()) {
-    const { shardId, unavailable: isDown, waits } = status;
-    if (i % STATUSES_PER_SLICE === STATUSES_PER_SLICE - 1) yield;
+  for (const { shardId, unavailable: isDown, waits } of shards) {
+    yield;
     if (isDown) unavailable += 1;
     if (waits.length > 0) notDone.push({ shardId, waits });
   }
@@ -158,16 +155,14 @@ interface Passed {
   readonly leaderless: number;
 }
 
-function* passAll(ctx: PlanContext, tombstones: TombstoneCollector): Generator<void, Passed, undefined> {
+function* passAll(ctx: PlanContext, tombstones: TombstoneCollector): Sliced<Passed> {
   const passes: ShardPass[] = [];
   const statuses = new Map<ShardId, ShardStatus>();
   const open: ShardId[] = [];
   let ailing = 0;
   let leaderless = 0;
-  let count = 0;
   for (const shard of lookedAt(ctx.view)) {
-    count += 1;
-    if (count % SHARDS_PER_SLICE === 0) yield;
+    yield;
     const { shardId, tombstone } = shard;
     if (isQuiet(ctx, shard)) continue;
     tombstones.see(shard);
@@ -203,17 +198,14 @@ function needsSilentMachine({ db, detector, config }: PlanView, membership: Memb
   return new Set(silent.map((hostId) => db.hosts.get(hostId)?.labels["machine"] || hostId)).size === 1;
 }
 
-const STATUSES_PER_SLICE = 4_096;
+const SORTED_AT_ONCE_MAX = 4_096;
 
 /** Sorts by id. While a new leader waits for reports, nearly all shards have a status: too many for one sort. */
-function* inOrder(
-  statuses: ReadonlyMap<ShardId, ShardStatus>,
-  nextShardId: ShardId,
-): Generator<void, ShardStatus[], undefined> {
-  if (statuses.size < STATUSES_PER_SLICE) return [...statuses.values()].sort((a, b) => a.shardId - b.shardId);
+function* inOrder(statuses: ReadonlyMap<ShardId, ShardStatus>, nextShardId: ShardId): Sliced<ShardStatus[]> {
+  if (statuses.size < SORTED_AT_ONCE_MAX) return [...statuses.values()].sort((a, b) => a.shardId - b.shardId);
   const ordered: ShardStatus[] = [];
   for (let shardId = 0; shardId < nextShardId; shardId++) {
-    if (shardId % STATUSES_PER_SLICE === 0) yield;
+    yield;
     const status = statuses.get(shardId);
     if (status !== undefined) ordered.push(status);
   }
@@ -341,12 +333,4 @@ function openWanted(
   const base = { operation: built.kind, shardId, reason: wantedOperation.reason, steps: built.steps };
   const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
   return [commit(shardId, command, wantedOperation.reason)];
-}
-
-/** Runs a computation that yields between its slices to the end, without a break. */
-export function atOnce<T>(work: Generator<void, T, undefined>): T {
-  for (;;) {
-    const slice = work.next();
-    if (slice.done === true) return slice.value;
-  }
 }

@@ -1,4 +1,5 @@
 /** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
+import type { Sliced } from "../../shared/sliced.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
@@ -26,7 +27,7 @@ export interface ResourceNotes {
 
 export type RoomNotes = Readonly<Record<ResourceName, ResourceNotes>>;
 
-export function* roomNotes(view: PlanView, plan: Plan): Generator<void, RoomNotes, undefined> {
+export function* roomNotes(view: PlanView, plan: Plan): Sliced<RoomNotes> {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return { disk: yield* notesOf(ctx, plan, DISK), heap: yield* notesOf(ctx, plan, HEAP) };
 }
@@ -44,7 +45,7 @@ function warningLine(image: ObservationView, hostId: HostId, name: ResourceName)
   return warning === "" ? [] : [`host ${hostId}: ${warning}`];
 }
 
-function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Generator<void, ResourceNotes, undefined> {
+function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<ResourceNotes> {
   const { name } = resource;
   const free = new Map(ctx.current.all().map(({ hostId }) => [hostId, ctx.room.freeBytes(hostId, resource)]));
   const hosts = ctx.hosts.filter(({ hostId }) => free.has(hostId));

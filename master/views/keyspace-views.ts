@@ -4,7 +4,7 @@
  */
 
 import { spanText } from "../../shared/codec/duration.js";
-import type { Sliced } from "../../shared/env/time-slices.js";
+import type { Sliced } from "../../shared/sliced.js";
 import {
   AHEAD_RATE,
   addRuns,

@@ -1,8 +1,8 @@
 /** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
 
-import type { Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
 import { NONE } from "../../shared/lazy-list.js";
+import type { Sliced } from "../../shared/sliced.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
@@ -95,15 +95,13 @@ export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
   return shardOf(view, shard, { ...stateOf(view, shard, plannedOf(plan, shardId)), reason });
 }
 
-const RECORDS_PER_SLICE = 2_048;
-
 export type ShardCounts = Readonly<Record<ShardState, number>>;
 
 /** Number of shards in each state, from the latest plan, which contains all shards that are not healthy. */
 export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
   const counts = { healthy: plan.healthyShards, creating: 0, degraded: 0, unavailable: 0, tombstoned: 0 };
-  for (const [i, status] of plan.shards.entries()) {
-    if (i % RECORDS_PER_SLICE === RECORDS_PER_SLICE - 1) yield;
+  for (const status of plan.shards) {
+    yield;
     if (status.health === "healthy") continue;
     const shard = view.db.shards.get(status.shardId);
     if (shard !== undefined) counts[stateOf(view, shard, status).state] += 1;

@@ -5,12 +5,13 @@
  * Invariant: a host reads one replica at a time.
  */
 import { type Counter, type Env, pause } from "../../shared/env/env.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { detailOf, errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { Index } from "../../shared/types/ids.js";
 import { CHECK_DATA } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
-import { type Background, isDamage, type SnapshotStore } from "../rsm/index.js";
+import { isDamage, type SnapshotStore } from "../rsm/index.js";
 
 export interface DataVerdict {
   /** `unread`: the check could not run to its end, so the data may be sound. */
@@ -30,7 +31,7 @@ const READING: DataVerdict = { kind: "reading", problem: "" };
 export class DataReader {
   readonly #env: Env;
   readonly #snapshots: SnapshotStore;
-  readonly #background: Background;
+  readonly #slicer: Slicer;
   readonly #damagedSnapshots: Counter;
   readonly #failures: Counter;
   readonly #closed = new AbortController();
@@ -38,10 +39,10 @@ export class DataReader {
   readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(env: Env, snapshots: SnapshotStore, background: Background) {
+  constructor(env: Env, snapshots: SnapshotStore, slicer: Slicer) {
     this.#env = env;
     this.#snapshots = snapshots;
-    this.#background = background;
+    this.#slicer = slicer;
     const { metrics } = env;
     this.#damagedSnapshots = metrics.counter(
       "drumline_snapshots_damaged_total",
@@ -112,7 +113,7 @@ export class DataReader {
     try {
       for await (const chunk of this.#snapshots.readFile(meta)) {
         await pause(this.#env.timers, (1_000 * chunk.length) / LIMITS.dataCheckBytesPerSecond, signal);
-        await this.#background.turn();
+        await this.#slicer.nextStep("background");
         signal.throwIfAborted();
       }
       return undefined;

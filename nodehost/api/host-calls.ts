@@ -772,8 +772,8 @@ export abstract class HostCalls {
   }
 
   /** @internal */
-  get background(): Parts["engine"]["background"] {
-    return this.parts.engine.background;
+  get slicer(): Parts["engine"]["slicer"] {
+    return this.parts.engine.slicer;
   }
 
   /** @internal */

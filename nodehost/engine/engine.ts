@@ -4,6 +4,7 @@
  */
 
 import { pause, type TimerHandle } from "../../shared/env/env.js";
+import { Slicer } from "../../shared/env/slicer.js";
 import { SlowCalls } from "../../shared/env/slow-calls.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -13,11 +14,11 @@ import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
-import { Background } from "../rsm/index.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { AbandonedMachines } from "./abandoned-machines.js";
 import { ApplyWatch } from "./apply-watch.js";
 import { ClientDelay } from "./common/client-delay.js";
+import { ELECTION_TICKS } from "./common/config.js";
 import { LeaderlessShards } from "./common/leaderless.js";
 import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
 import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./common/ports.js";
@@ -44,7 +45,7 @@ import { expire, type RequestState } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
 import { SlowDisk } from "./slow-disk.js";
 import { takeSnapshot } from "./snapshot-intake.js";
-import { StallWatch } from "./stall.js";
+import { StallWatch, silenceMaxMs } from "./stall.js";
 import { appendDurably, damageText, type StartSpec, startReplica } from "./start.js";
 import type { TurnContext } from "./turn.js";
 import { TurnLoop } from "./turn-loop.js";
@@ -67,7 +68,7 @@ export class Engine {
   readonly #broken = new Map<ShardId, BrokenReplica>();
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
-  readonly background: Background;
+  readonly slicer: Slicer;
   readonly diskRoom: DiskRoom;
   readonly copyRoom: CopyRoom;
   readonly heapRoom: HeapRoom;
@@ -99,7 +100,7 @@ export class Engine {
     const clients = new ClientDelay(env.now);
     this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
-    this.background = new Background(env);
+    this.slicer = new Slicer(env, silenceMaxMs(ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueries(logDb);
     const appended = (): void => this.#turns.appended();
@@ -133,7 +134,7 @@ export class Engine {
       handovers: new Handovers(env.logger, env.now),
       hosts: this.hosts,
       leaderless: this.#leaderless,
-      background: this.background,
+      slicer: this.slicer,
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
@@ -228,6 +229,7 @@ export class Engine {
         this.#checkTakesPart();
         this.#replicas.set(shardId, replica);
         this.#broken.delete(shardId);
+        this.slicer.fitInto(silenceMaxMs(replica.config.electionTicks, this.#options.rttMs));
         this.#slowDisk.expect(replica);
         this.drain.started(replica);
         this.heapRoom.started(replica);
@@ -376,6 +378,7 @@ export class Engine {
   reload(replica: Replica, changes: ReloadableConfig): void {
     this.hosts.inform(replica);
     reload(replica, changes, this.#ports);
+    this.slicer.fitInto(silenceMaxMs(replica.config.electionTicks, this.#options.rttMs));
   }
 
   // From the transport.
@@ -511,7 +514,7 @@ export class Engine {
     this.#closed = true;
     this.#ticker?.cancel();
     this.heapRoom.stop();
-    this.background.stop();
+    this.slicer.stop();
     this.#turns.stop();
     for (const replica of this.#replicas.values()) replica.stop(error);
     for (const request of [...this.#watched]) request.fail("terminated", error);

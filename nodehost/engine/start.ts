@@ -186,7 +186,7 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
     machine,
     store,
     wait,
-    background: ports.background,
+    slicer: ports.slicer,
     pace: ports.restoreRate,
     noRoom: spec.noRoom,
     snapshotCompression,

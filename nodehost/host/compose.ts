@@ -131,7 +131,7 @@ function checkData(
   cleanup: CleanupStack,
 ): DataReader {
   const intervalMs = dataCheckIntervalMs ?? (simulated === undefined ? LIMITS.dataCheckIntervalMs : 0);
-  const reader = new DataReader(env, snapshots, engine.background);
+  const reader = new DataReader(env, snapshots, engine.slicer);
   const check = new DataCheck({ env, files, dataDir, engine, reader, intervalMs });
   cleanup.add("check of the data", async () => void (await Promise.all([check.close(), reader.close()])));
   return reader;

@@ -10,13 +10,13 @@ import type * as MachineCode from "./machines.js";
 
 const TAKE_CODE = Symbol("takeCode");
 
-/** Storage, cache and scheduling of an `objectApp`. */
+/** Storage and cache of an `objectApp`. */
 export interface ObjectAppOptions {
   /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
   readonly storage?: ObjectStorage;
   /** Memory for the objects and rows that all shards on disk have read lately, in bytes. Default 64 MiB. */
   readonly cacheBytes?: number;
-  /** Resolves after one turn of the event loop. For simulated time. */
+  /** Not needed, and never called: the host paces the work of objects, in simulated time as well. */
   readonly giveWay?: () => Promise<void>;
 }
 
@@ -39,16 +39,16 @@ export function definitionsByName(
 export function appOf(
   name: string,
   definitions: ReadonlyMap<string, ObjectDefinition>,
-  { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions = {},
+  { storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions = {},
 ): App {
-  const options = { giveWay, cacheBytes: countOf(cacheBytes, "cacheBytes") };
+  const bytes = countOf(cacheBytes, "cacheBytes");
   let load = loadMachineCode;
   let loading: Promise<MachineCode.Machines> | undefined;
   const takeCode = (code: typeof MachineCode): void => {
     load = async () => code;
   };
   const machines = (): Promise<MachineCode.Machines> => {
-    loading ??= load().then(({ machinesOf }) => machinesOf(definitions, options));
+    loading ??= load().then(({ machinesOf }) => machinesOf(definitions, bytes));
     return loading;
   };
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) =>
@@ -81,10 +81,4 @@ async function loadMachineCode(): Promise<typeof MachineCode> {
     const what = `objectApp cannot load its state machine: in a bundler, mark drumline as external (${errorText(error)})`;
     throw new OpError("DL_ERR_APP_INVALID", what);
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
 }

@@ -317,7 +317,7 @@ class HostObjects implements ObjectCalls {
         }
       },
       ...diskPort(host, shardId, machine),
-      giveWay: () => host.background.turn(),
+      nextStep: () => host.slicer.nextStep("background"),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),
       watch: (query, options) => host.watch(shardId, query, options),

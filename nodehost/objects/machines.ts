@@ -12,21 +12,18 @@ export interface Machines {
   onDisk(replicaId: number, directory: string): Promise<OnDiskStateMachine>;
 }
 
-export function machinesOf(
-  definitions: ReadonlyMap<string, ObjectDefinition>,
-  { giveWay, cacheBytes }: { readonly giveWay: () => Promise<void>; readonly cacheBytes: number },
-): Machines {
+export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, cacheBytes: number): Machines {
   const cache = new SlotCache(cacheBytes);
   // The host sets its budget, by the room in the heap.
   const decoded = new SlotCache(LIMITS.objectCacheBytes);
   // Files that were copied at the same time would need room for all their copies.
   const inTurn = oneAtATime();
   return {
-    inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { giveWay, cache: decoded }),
+    inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { cache: decoded }),
     async onDisk(replicaId, directory) {
       // Loaded here because only shards on disk need it.
       const { DiskObjectMachine } = await import("./state/disk-machine.js");
-      return new DiskObjectMachine(replicaId, definitions, { giveWay, cache, inTurn, directory });
+      return new DiskObjectMachine(replicaId, definitions, { cache, inTurn, directory });
     },
   };
 }

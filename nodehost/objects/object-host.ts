@@ -15,7 +15,7 @@ export interface ObjectHost
     | "machineOf"
     | "getShardInfo"
     | "getLeaderId"
-    | "background"
+    | "slicer"
     | "diskRoom"
     | "heapRoom"
     | "requestSnapshot"

@@ -12,9 +12,11 @@
  * - An on-disk machine whose update meets damage is halted, not failed: its replica still stores entries and votes.
  */
 import { defined } from "../../shared/assert.js";
+import type { Priority } from "../../shared/env/slicer.js";
 import type { OpError } from "../../shared/errors.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
+import { HASH_IN_STEPS, type HashedInSteps } from "../../shared/sliced.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";
@@ -312,13 +314,21 @@ export class Applier {
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
   }
 
+  /** The hash of the machine's present state. */
+  hash(priority: Priority): string | Promise<string> | undefined {
+    const { machine: owned, slicer } = this.#options;
+    const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
+    return machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
+  }
+
   /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */
   #check(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: all replicas would fail alike.
     const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));
     try {
-      const hash = this.#options.machine.machine.getHash?.();
+      // Urgent, because later entries wait for it.
+      const hash = this.hash("urgent");
       if (isThenable(hash)) return Promise.resolve(hash).then((late) => this.checks.note(index, late), unhashed);
       this.checks.note(index, hash);
     } catch (error) {

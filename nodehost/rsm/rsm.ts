@@ -11,6 +11,7 @@
  * - Nothing runs after a MachineFailure. A halted machine is neither read, saved nor synced.
  */
 import { assert } from "../../shared/assert.js";
+import type { Priority } from "../../shared/env/slicer.js";
 import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -221,7 +222,7 @@ export class Rsm implements ReplicaStateMachine {
 
   async streamSnapshot(signal: AbortSignal, isUrgent = false): Promise<SnapshotStream> {
     this.#refuseIfDown();
-    const machine = streamedOf(this.#options.machine, (sink) => this.#inTurns(sink, isUrgent));
+    const machine = streamedOf(this.#options.machine, (sink) => this.#sliced(sink, isUrgent ? "urgent" : "background"));
     if (this.#streaming !== undefined || this.#restoring) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot of this replica is already being sent or restored");
     }
@@ -265,7 +266,7 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
     // A caller that polls a busy replica would otherwise pile up passes over the whole state.
     if (this.#isHashing) return undefined;
-    const hash = this.#options.machine.machine.getHash?.();
+    const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
     // An asynchronous hash is requested once; a later call gets it, unless another entry was applied meanwhile.
     const end = (late?: string): void => {
@@ -359,7 +360,7 @@ export class Rsm implements ReplicaStateMachine {
     let saved = false;
     const save: SaveCall = (sink, files) => {
       saved = true;
-      return owned.machine.saveSnapshot(prepared, this.#inTurns(sink, false), job.signal, files);
+      return owned.machine.saveSnapshot(prepared, this.#sliced(sink, "background"), job.signal, files);
     };
     try {
       return await store.create(header, save, job.signal, sessions);
@@ -373,9 +374,9 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /** Not for a machine of kind memory, whose updates wait for the end of its snapshot. */
-  #inTurns(sink: SnapshotSink, isUrgent: boolean): SnapshotSink {
-    const { background } = this.#options;
-    return { write: (bytes) => sink.write(bytes).then(() => background?.turn(isUrgent)) };
+  #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
+    const { slicer } = this.#options;
+    return { write: (bytes) => sink.write(bytes).then(() => slicer?.nextStep(priority)) };
   }
 
   async #syncDisk(): Promise<void> {
@@ -465,7 +466,7 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<void> {
-    const { machine: owned, store, background } = this.#options;
+    const { machine: owned, store, slicer } = this.#options;
     let sessions: Uint8Array = new Uint8Array(0);
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
@@ -474,7 +475,7 @@ export class Rsm implements ReplicaStateMachine {
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // Urgent, because the shard lacks this replica until the end.
-    const source = new GuardedSource(background?.inPieces(blocks, pieceBytes, true) ?? blocks);
+    const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);

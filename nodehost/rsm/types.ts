@@ -6,6 +6,7 @@
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { OpError } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -13,7 +14,6 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
-import type { Background } from "./background.js";
 import type { Damage } from "./damage.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
@@ -66,8 +66,8 @@ export interface RsmOptions {
   readonly store: SnapshotStore;
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
-  /** Gives snapshots their turns on the event loop. Without it they only wait for the disk. */
-  readonly background?: Background | undefined;
+  /** Gives snapshots and hashes their share of the event loop. Without it they only wait for the disk. */
+  readonly slicer?: Slicer | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
   readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
   /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */

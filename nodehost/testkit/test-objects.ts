@@ -145,7 +145,7 @@ export class TestObjects extends Administration implements ObjectClient {
     this.#application = application;
     this.#effects = application.effects;
     this.#nowMs = nowMs;
-    this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
+    this.#machine = new ObjectMachine(1, byName);
     this.#machine.update([{ index: 1, cmd: levelEntry(FEATURE_LEVEL) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }

@@ -1,106 +1,189 @@
 /**
- * Shares the event loop between calls and background work: snapshots, copies, splits, backups, exports and index fills.
- * That work awaits `turn` before each small piece, and all of it together runs in short slices:
+ * Shares the event loop of a host or master between calls and long work, such as snapshots, hashes and plans. That work
+ * is done in small steps, and all of it together runs in slices:
  *
- *   slice, round of the event loop, rest, round of the event loop, slice, …
+ *   slice, round of the event loop, slice, round, …
  *
- * The round after a slice handles the input that has arrived meanwhile, so its length tells whether calls compete. On an
- * idle host it is short, and no rest follows.
+ * A round runs the timers and handles the input that has arrived, so its length tells how busy the process is. Slices
+ * grow with the rounds, and an idle process gives them nearly all its time.
  *
- * Invariant: waiting work gets about a fifth of the time, however busy the host is, so that a repair ends.
+ * Invariants:
+ * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair ends.
+ * - Raft comes before the shares. No heartbeat is sent or answered during a slice, so a slice and a round together stay
+ *   within `silenceMaxMs`, which follows from the shortest election timeout.
  */
-import type { Counter, Env, TimerHandle } from "../../shared/env/env.js";
+import { defined } from "../assert.js";
+import type { Sliced } from "../sliced.js";
+import type { Counter, Env, TimerHandle } from "./env.js";
 
-const SLICE_MS = 1;
-/** A busy host has longer slices, because its rounds are long. Beyond this length, callers come first. */
-const SLICE_MAX_MS = 10;
-/** The slice of urgent work is this many times as long, and no rest follows it. */
-const URGENT = 4;
-/** The rest is the shorter of these multiples of the slice and of the round after it. */
-const REST = { slices: 4, rounds: 8 };
-/** Timers cannot wait for less. */
-const TIMER_MS = 1;
-/** The number of waiting pieces that one slice can begin, if they end quickly. */
-const PIECES_MAX = 32;
+/** `urgent`: callers wait for the work, or a shard lacks a replica until it ends. */
+export type Priority = "urgent" | "background";
 
-export class Background {
+const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.2 };
+/** The shortest slice, and the shortest time that timers can wait. */
+const LEAST_MS = 1;
+/** The part of `silenceMaxMs` that a slice may take even if the rounds leave no time, so that the work goes on. */
+const ALWAYS = 1 / 32;
+/** The weight of a new round in the mean, and the part of the longest round that is remembered after each slice. */
+const ROUNDS = { weight: 0.25, kept: 0.95 };
+/** Older rounds say nothing about the present load. */
+const FORGET_MS = 1_000;
+/** A pause lasts at most this many rounds, so a process that is hardly busy hardly pauses. */
+const PAUSE_ROUNDS = 8;
+/** The number of waiting jobs that one slice can resume, if they end quickly. */
+const JOBS_MAX = 32;
+/** Simulated time stands still during a slice. It then ends after this many steps, so that other events interleave. */
+const SIMULATED_STEPS = 6;
+
+export class Slicer {
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #seconds: Counter;
-  readonly #urgent: (() => void)[] = [];
-  readonly #others: (() => void)[] = [];
-  /** True from the planning of a slice until the end of its rest. */
-  #isActive = false;
-  #isStopped = false;
-  #rest: TimerHandle | undefined;
-  /** The end of the present slice; 0 between slices. */
-  #endMs = 0;
+  readonly #waiting: Record<Priority, (() => void)[]> = { urgent: [], background: [] };
+  #silenceMaxMs: number;
+  #state: "idle" | "active" | "stopped" = "idle";
+  #pause: TimerHandle | undefined;
+  #slice: { readonly priority: Priority; readonly beganMs: number; readonly endMs: number; steps: number } | undefined;
+  /** The last slice, until the round after it is measured. */
+  #lastMs: number | undefined;
+  #endedMs = 0;
+  #meanRoundMs = 0;
+  #longestRoundMs = 0;
+  /** While work of both priorities waits: how far urgent work is ahead of its share. */
+  #urgentLeadMs = 0;
 
-  constructor(env: Pick<Env, "now" | "timers" | "metrics">) {
+  constructor(env: Pick<Env, "now" | "timers" | "metrics">, silenceMaxMs: number) {
     this.#env = env;
+    this.#silenceMaxMs = silenceMaxMs;
     this.#seconds = env.metrics.counter(
       "drumline_background_seconds_total",
-      "Time of the event loop that snapshots, splits, backups, exports and index fills have taken",
+      "Time of the event loop that snapshots, splits, backups, exports, hashes, index fills and plans have taken",
     );
   }
 
-  /**
-   * Resolves when the next piece of work may run; undefined if the present slice has time left. A piece should take about
-   * a millisecond. `isUrgent`: callers wait for this work, as for a frozen shard.
-   */
-  turn(isUrgent = false): Promise<void> | undefined {
-    if (this.#isStopped || this.#env.now() < this.#endMs) return undefined;
+  /** Lowers the limit, for a replica with a shorter election timeout. */
+  fitInto(silenceMaxMs: number): void {
+    this.#silenceMaxMs = Math.min(this.#silenceMaxMs, silenceMaxMs);
+  }
+
+  /** Await it before each step. Undefined if the present slice has time left. */
+  nextStep(priority: Priority): Promise<void> | undefined {
+    if (this.#state === "stopped" || this.#hasTime()) return undefined;
+    if (this.#state === "idle" && this.#env.now() - this.#endedMs > FORGET_MS) {
+      this.#meanRoundMs = 0;
+      this.#longestRoundMs = 0;
+    }
     return new Promise((resolve) => {
-      (isUrgent ? this.#urgent : this.#others).push(resolve);
-      if (!this.#isActive || (isUrgent && this.#rest !== undefined)) this.#plan(0);
+      this.#waiting[priority].push(resolve);
+      if (this.#state === "idle" || (priority === "urgent" && this.#pause !== undefined)) this.#schedule();
     });
   }
 
-  /** Yields the same bytes, each piece in its turn. */
-  async *inPieces(chunks: AsyncIterable<Uint8Array>, pieceBytes: number, isUrgent: boolean): AsyncIterable<Uint8Array> {
+  /** Runs a computation to its end. Its first step runs at once, so that it sees the state that its caller sees. */
+  async run<T>(work: Sliced<T>, priority: Priority): Promise<T> {
+    for (;;) {
+      const step = work.next();
+      if (step.done === true) return step.value;
+      const wait = this.nextStep(priority);
+      if (wait !== undefined) await wait;
+    }
+  }
+
+  /** Yields the same bytes, one piece per step. */
+  async *inPieces(
+    chunks: AsyncIterable<Uint8Array>,
+    pieceBytes: number,
+    priority: Priority,
+  ): AsyncIterable<Uint8Array> {
     for await (const chunk of chunks) {
       for (let at = 0; at < chunk.length; at += pieceBytes) {
-        await this.turn(isUrgent);
+        await this.nextStep(priority);
         yield chunk.subarray(at, at + pieceBytes);
       }
     }
   }
 
-  /** Lets all work run at once. A host that closes waits for it, and the timer of a rest keeps no process alive. */
+  /** Lets all work run at once. A host that closes waits for it, and the timer of a pause keeps no process alive. */
   stop(): void {
-    this.#isStopped = true;
-    for (const resume of [...this.#urgent.splice(0), ...this.#others.splice(0)]) resume();
+    this.#state = "stopped";
+    this.#pause?.cancel();
+    for (const jobs of Object.values(this.#waiting)) for (const resume of jobs.splice(0)) resume();
   }
 
-  /** A piece runs in the microtasks after its `soon`, and so has ended before the next `soon` is called. */
-  #plan(roundMs: number): void {
-    const { now, timers } = this.#env;
-    const pieces = Math.min(PIECES_MAX, this.#urgent.length + this.#others.length);
-    this.#rest?.cancel();
-    this.#rest = undefined;
-    this.#isActive = pieces > 0;
-    if (pieces === 0) return;
-    const isUrgent = this.#urgent.length > 0;
-    const sliceMs = Math.min(SLICE_MAX_MS, Math.max(SLICE_MS, roundMs / 2) * (isUrgent ? URGENT : 1));
-    let beganMs = 0;
-    for (let piece = 0; piece < pieces; piece++) {
-      timers.soon(() => {
-        if (piece === 0) [beganMs, this.#endMs] = [now(), now() + sliceMs];
-        if (piece === 0 || now() < this.#endMs) (this.#urgent.shift() ?? this.#others.shift())?.();
-      });
+  #hasTime(): boolean {
+    const slice = this.#slice;
+    if (slice === undefined) return false;
+    const nowMs = this.#env.now();
+    return nowMs > slice.beganMs ? nowMs < slice.endMs : ++slice.steps < SIMULATED_STEPS;
+  }
+
+  /** A job runs in the microtasks after its `soon`, and so has stopped before the next `soon` is called. */
+  #schedule(): void {
+    if (this.#state === "stopped") return;
+    const { timers } = this.#env;
+    const { urgent, background } = this.#waiting;
+    this.#state = "active";
+    this.#pause?.cancel();
+    this.#pause = undefined;
+    timers.soon(() => (this.#begin() ? this.#resume() : end.cancel()));
+    for (let jobs = Math.min(JOBS_MAX, Math.max(urgent.length, background.length)); jobs > 1; jobs--) {
+      timers.soon(() => this.#hasTime() && this.#resume());
     }
-    timers.soon(() => this.#endSlice(now() - beganMs, isUrgent));
+    const end = timers.soon(() => this.#end());
   }
 
-  #endSlice(usedMs: number, wasUrgent: boolean): void {
+  #resume(): void {
+    if (this.#slice !== undefined) this.#waiting[this.#slice.priority].shift()?.();
+  }
+
+  /** Returns false if no slice is due. */
+  #begin(): boolean {
+    if (this.#state === "stopped") return false;
     const { now, timers } = this.#env;
-    const endedMs = now();
-    this.#endMs = 0;
-    this.#seconds.add(usedMs / 1_000);
-    timers.soon(() => {
-      const roundMs = now() - endedMs;
-      const restMs = Math.min(REST.slices * Math.min(usedMs, SLICE_MAX_MS) - roundMs, REST.rounds * roundMs);
-      if (wasUrgent || this.#urgent.length > 0 || restMs < TIMER_MS) this.#plan(roundMs);
-      else this.#rest = timers.after(restMs, () => this.#plan(roundMs));
-    });
+    const [isUrgent, isBackground] = [this.#waiting.urgent.length > 0, this.#waiting.background.length > 0];
+    const pauseMs = this.#measureRound();
+    if (!isUrgent && !isBackground) this.#state = "idle";
+    else if (!isUrgent && pauseMs !== undefined) {
+      if (pauseMs < LEAST_MS) this.#schedule();
+      else this.#pause = timers.after(pauseMs, () => this.#schedule());
+    } else {
+      if (!isUrgent || !isBackground) this.#urgentLeadMs = 0;
+      const priority = isUrgent && this.#urgentLeadMs <= 0 ? "urgent" : "background";
+      const share = (isUrgent ? SHARES.urgent : 0) + (isBackground ? SHARES.background : 0);
+      const beganMs = now();
+      this.#slice = { priority, beganMs, endMs: beganMs + this.#lengthOf(share), steps: 0 };
+    }
+    return this.#slice !== undefined;
+  }
+
+  #lengthOf(share: number): number {
+    const safeMs = Math.max(ALWAYS * this.#silenceMaxMs, this.#silenceMaxMs - this.#longestRoundMs);
+    return Math.max(LEAST_MS, Math.min(safeMs, (this.#meanRoundMs * share) / (1 - share)));
+  }
+
+  /**
+   * Short rounds, or a long step, can leave background work far above its share. It then skips this slice, and the result
+   * is the time to wait before one more round.
+   */
+  #measureRound(): number | undefined {
+    const lastMs = this.#lastMs;
+    if (lastMs === undefined) return undefined;
+    this.#lastMs = undefined;
+    const roundMs = this.#env.now() - this.#endedMs;
+    this.#meanRoundMs += ROUNDS.weight * (roundMs - this.#meanRoundMs);
+    this.#longestRoundMs = Math.max(roundMs, ROUNDS.kept * this.#longestRoundMs);
+    const owedMs = lastMs / SHARES.background - lastMs - this.#meanRoundMs;
+    const pauseMs = Math.min(owedMs, PAUSE_ROUNDS * roundMs);
+    return pauseMs < Math.max(LEAST_MS, this.#meanRoundMs / 2) ? undefined : pauseMs - roundMs;
+  }
+
+  #end(): void {
+    const { priority, beganMs } = defined(this.#slice, "the slice that ends");
+    this.#slice = undefined;
+    this.#endedMs = this.#env.now();
+    this.#lastMs = this.#endedMs - beganMs;
+    this.#seconds.add(this.#lastMs / 1_000);
+    // At least `LEAST_MS`, so that the priorities also take turns in simulated time.
+    this.#urgentLeadMs += ((priority === "urgent" ? 1 : -1) * Math.max(LEAST_MS, this.#lastMs)) / SHARES[priority];
+    this.#schedule();
   }
 }

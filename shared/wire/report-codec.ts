@@ -5,6 +5,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
+import { atOnce, type Sliced } from "../sliced.js";
 import type {
   ApplyTrouble,
   ChildSlots,
@@ -33,18 +34,13 @@ export function encodeNodeHostInfo(info: NodeHostInfo): Uint8Array {
 }
 
 export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
-  const slices = readNodeHostInfo(bytes);
-  for (;;) {
-    const slice = slices.next();
-    if (slice.done === true) return slice.value;
-  }
+  return atOnce(readNodeHostInfo(bytes));
 }
 
 /** Number of the field `cluster_info`. */
 const ROWS_FIELD = 13;
 /** Number of the field `info` of HostDelta. */
 const INFO_FIELD = 1;
-const ROWS_PER_SLICE = 128;
 
 /** Returns the host id of a report without decoding its rows. */
 export function hostIdOfReport(bytes: Uint8Array): string {
@@ -56,17 +52,15 @@ export function hostIdOfDelta(bytes: Uint8Array): string {
   return hostIdOfReport(info ?? new Uint8Array());
 }
 
-/**
- * Decodes a report in steps of about a millisecond. Reports may have thousands of rows, and must not block the master.
- */
-export function* readNodeHostInfo(bytes: Uint8Array): Generator<void, NodeHostInfo, undefined> {
+/** Decodes a report row by row. Reports may have thousands of rows, and must not block the master. */
+export function* readNodeHostInfo(bytes: Uint8Array): Sliced<NodeHostInfo> {
   const { rest, parts } = splitMessage(bytes, ROWS_FIELD);
   const info = nodeHostInfoFromWire(decodeMessage(v1.NodeHostInfo, rest));
   positive(info.sequence, "sequence");
   const clusterInfo: ClusterInfo[] = [];
   for (const row of list(parts, LIMITS.reportShardsMax, "replicas")) {
     clusterInfo.push(clusterInfoFromWire(decodeMessage(v1.ClusterInfo, row)));
-    if (clusterInfo.length % ROWS_PER_SLICE === 0) yield;
+    yield;
   }
   return { ...info, clusterInfo };
 }

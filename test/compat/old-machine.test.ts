@@ -13,14 +13,15 @@ import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
 import { seedsOf } from "../kit/volume.js";
 import { oldBuild, PREVIOUS } from "./old-build.js";
 
-const giveWay = async (): Promise<void> => {};
+/** The machines of older releases need `giveWay`. */
+const OLD_OPTIONS: object = { giveWay: async (): Promise<void> => {} };
 const file = join((await oldBuild(PREVIOUS)).home, "dist/nodehost/objects/state/machine.js");
 const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
 
 const MACHINES = [
-  () => new OldMachine(2, new Map(), { giveWay }),
-  () => new ObjectMachine(2, new Map(), { giveWay, cache: new SlotCache(0) }),
-  () => new ObjectMachine(2, new Map(), { giveWay, cache: new SlotCache(4_000) }),
+  () => new OldMachine(2, new Map(), OLD_OPTIONS),
+  () => new ObjectMachine(2, new Map(), { cache: new SlotCache(0) }),
+  () => new ObjectMachine(2, new Map(), { cache: new SlotCache(4_000) }),
 ];
 
 async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {

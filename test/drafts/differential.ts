@@ -90,7 +90,7 @@ export class Differential {
     const exact = level >= LEVEL_3;
     // Release 0.2 has no Dates.
     const makesDates = this.#subject === PRESENT && level >= LEVEL_3;
-    const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]), { giveWay: async () => {} });
+    const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]));
     if (exact) machine.update([{ index: 1, cmd: levelEntry(level) }]);
     this.#initial = new Command(random.int(2 ** 32), makesDates && level === LEVEL_4).initial();
     const first = stored(this.#initial, exact);

@@ -261,16 +261,14 @@ export class SimObjects {
   }
 
   #appOf(types: ObjectDefinition[], number: number, env: Env): App {
-    const giveWay = async (): Promise<void> => {};
     const definitions = new Map(types.map((type) => [type.name, type]));
     if (this.#options.storage !== "disk") {
       const cache = new SlotCache(DECODED_BYTES[number % DECODED_BYTES.length] ?? 0);
-      const create = async (_: number, replicaId: number) =>
-        new ObjectMachine(replicaId, definitions, { giveWay, cache });
+      const create = async (_: number, replicaId: number) => new ObjectMachine(replicaId, definitions, { cache });
       return { name: "objects", kind: "concurrent", create };
     }
     const openLmdb = defined(this.#lmdbs[number], "the disk of a host").openerOf(env);
-    const options = { giveWay, cache: new SlotCache(CACHE_BYTES), openLmdb };
+    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb };
     return {
       name: "objects",
       kind: "onDisk",

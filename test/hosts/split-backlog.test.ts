@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { orderShard, type SplitHost } from "../../nodehost/agent/split-requests.js";
 import { splitObjects } from "../../nodehost/objects/admin/split-orders.js";
 import { defineObject } from "../../nodehost/objects.js";
-import { Background } from "../../nodehost/rsm/index.js";
+import { Slicer } from "../../shared/env/slicer.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { ELSEWHERE, SplitShards } from "../kit/split-shards.js";
 
@@ -21,7 +21,7 @@ const Box = defineObject("box", {
 
 function freeze(shards: SplitShards): Promise<void> {
   const { env, world } = shards;
-  const splits = splitObjects({ machineOf: () => shards.machine(), background: new Background(env) }, () =>
+  const splits = splitObjects({ machineOf: () => shards.machine(), slicer: new Slicer(env, 500) }, () =>
     shards.replica().backlog(),
   );
   const objects = { splits, call: (call: ObjectCall) => shards.replica().calls.call(call, {}) };

@@ -18,6 +18,7 @@ import { returnedBy } from "../../shared/objects/handle.js";
 import { type Operations, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
+import type { NextStep } from "../../shared/sliced.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { VirtualWorld } from "../hosts/virtual-world.js";
 
@@ -55,6 +56,8 @@ export class ObjectShards {
   /** The disk has room only for deletions. */
   isDiskFull = false;
   logRefusal: OpError | undefined;
+  /** Is asked before each step of background work. */
+  nextStep: NextStep = () => undefined;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -152,7 +155,7 @@ export class ObjectShards {
   }
 
   #newMachine(): ObjectMachine {
-    return new ObjectMachine(1, new Map(this.definitions.map((one) => [one.name, one])), { giveWay: async () => {} });
+    return new ObjectMachine(1, new Map(this.definitions.map((one) => [one.name, one])));
   }
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
@@ -188,6 +191,7 @@ export class ObjectShards {
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
+      nextStep: () => this.nextStep(),
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
       disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },

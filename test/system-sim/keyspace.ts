@@ -79,11 +79,10 @@ export class SimKeyspace {
   }
 
   appOf(number: number, env: Env): App {
-    const giveWay = async (): Promise<void> => {};
-    if (this.#system.options.keyspace === "memory") return objectApp(OBJECTS_APP, [Counter], { giveWay });
+    if (this.#system.options.keyspace === "memory") return objectApp(OBJECTS_APP, [Counter]);
     const lmdb = this.#lmdbs.get(number) ?? new SimLmdb();
     this.#lmdbs.set(number, lmdb);
-    const options = { giveWay, cache: new SlotCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
+    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
     const types = new Map([[Counter.name, Counter]]);
     return {
       name: OBJECTS_APP,

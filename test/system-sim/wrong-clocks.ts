@@ -88,7 +88,7 @@ export class WrongClocks {
       failed: (_, error) => assert.fail(String(error)),
     });
     this.system.objects = {
-      appOf: () => objectApp(APP, [Cart], { giveWay: async () => {} }),
+      appOf: () => objectApp(APP, [Cart]),
       serve: (host) => {
         const peers = { shardOf: (from: number) => from, call: () => Promise.reject(new Error("no route")) };
         objectCalls(host, { commandLimitMs: 0, peers });

@@ -22,11 +22,13 @@ const PURE = [
   "shared/assert.ts",
   "shared/lazy-list.ts",
   "shared/lazy-map.ts",
+  "shared/sliced.ts",
   "shared/version.ts",
   "shared/config/timing.ts",
 ];
 /** Files with types of the environment and of ports, without code. */
 const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
+const SLICER = "shared/env/slicer.ts";
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
@@ -126,7 +128,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
   { folder: "nodehost/raft/", may: PURE, packages: [] },
   { folder: "nodehost/raft/log/", may: PURE, packages: [] },
-  { folder: "nodehost/rsm/", may: [...PURE, ...PORTS], packages: ["snappy"] },
+  { folder: "nodehost/rsm/", may: [...PURE, ...PORTS, SLICER], packages: ["snappy"] },
   {
     folder: "nodehost/workers/",
     may: [...PURE, "nodehost/rsm/", "shared/env/real-env.ts"],
@@ -136,7 +138,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "nodehost/engine/",
-    may: [...PURE, ...PORTS, ...ENGINE_PORTS, "shared/env/slow-calls.ts", "nodehost/raft/", "nodehost/rsm/"],
+    may: [...PURE, ...PORTS, ...ENGINE_PORTS, SLICER, "shared/env/slow-calls.ts", "nodehost/raft/", "nodehost/rsm/"],
     packages: [],
   },
   { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },

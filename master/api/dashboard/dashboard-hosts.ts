@@ -1,14 +1,15 @@
 /** Dashboard queries about hosts: the cells of the map, pages of rows, and single hosts. */
 
-import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import { hostsShown } from "../../views/views.js";
 import { wholeNumber } from "./query-params.js";
 
 const PAGE = 100;
-const HOSTS_PER_SLICE = 128;
+/** Each call of `hostsShown` also looks at all hosts, so a step takes many. */
+const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 
 /** Worst first. If not all hosts fit into an answer, the worst ones are shown. */
@@ -86,8 +87,8 @@ export function hostLook(view: PlanView, hostId: string) {
 function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Sliced<HostCell[]> {
   const records = [...view.db.hosts.values()].filter((host) => !host.removed && wanted(host));
   const cells: HostCell[] = [];
-  for (let at = 0; at < records.length; at += HOSTS_PER_SLICE) {
-    cells.push(...hostsShown(view, records.slice(at, at + HOSTS_PER_SLICE)).map(cellOf));
+  for (let at = 0; at < records.length; at += HOSTS_AT_ONCE) {
+    cells.push(...hostsShown(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
     yield;
   }
   const addresses = new Map(records.map((record) => [record.hostId, record.raftAddress]));

@@ -4,8 +4,8 @@
  * Invariant: it has no state, arguments or error text, because reports have none; and keys only of hosts that allow it.
  */
 
-import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import { growthOf } from "../../db/index.js";
 import { explainGrowth } from "../../plan/index.js";

@@ -1,12 +1,11 @@
 /** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
 
-import type { Sliced } from "../../../shared/env/time-slices.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type LoadCurves, writeWeight } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
 
 const HOSTS_MAX = 24;
-const HOSTS_PER_SLICE = 64;
 
 type Curve = readonly (number | null)[];
 
@@ -18,10 +17,8 @@ interface HostCurves {
 /** `total` has the sum of the writes, their mean duration, and the busiest processor and fullest disk of each step. */
 export function* loadLook(view: PlanView): Sliced<object> {
   const hosts: HostCurves[] = [];
-  let count = 0;
   for (const { hostId, removed } of view.db.hosts.values()) {
-    count += 1;
-    if (count % HOSTS_PER_SLICE === 0) yield;
+    yield;
     const curves = removed ? undefined : view.image.history.of(hostId);
     if (curves !== undefined) hosts.push({ hostId, curves });
   }
@@ -49,8 +46,8 @@ function* totalOf(hosts: readonly HostCurves[]): Sliced<LoadCurves | undefined> 
   const raise = (highest: (number | null)[], at: number, value: number | null | undefined): void => {
     if (typeof value === "number") highest[at] = Math.max(highest[at] ?? 0, value);
   };
-  for (const [i, { curves }] of hosts.entries()) {
-    if (i % HOSTS_PER_SLICE === HOSTS_PER_SLICE - 1) yield;
+  for (const { curves } of hosts) {
+    yield;
     for (let at = 0; at < steps; at++) {
       add(writesPerSecond, at, curves.writesPerSecond[at]);
       const meanMs = curves.writeMs[at];

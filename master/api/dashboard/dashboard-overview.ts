@@ -1,8 +1,8 @@
 /** The overview page of the dashboard, and the header of every page. */
 
 import { pick } from "../../../shared/codec/pick.js";
-import type { Env } from "../../../shared/env/env.js";
-import type { Sliced } from "../../../shared/env/time-slices.js";
+import type { Slicer } from "../../../shared/env/slicer.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
@@ -36,7 +36,7 @@ interface Summary {
 
 /** Data from which a dashboard query is answered. */
 export interface Looking extends Leading {
-  readonly timers: Env["timers"];
+  readonly slicer: Pick<Slicer, "run">;
   readonly about: About;
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ObservationImage } from "../../detect/index.js";
 import { waitsText } from "../../plan/index.js";
@@ -30,17 +31,14 @@ interface Answer {
 describe("dashboard queries with 2,100 hosts", () => {
   const big = bigDeployment(SIZE);
   let pauses = 0;
-  const timers = {
-    after: () => assert.fail("no timer is needed"),
-    every: () => assert.fail("no timer is needed"),
-    soon(call: () => void) {
+  const run = async <T>(work: Sliced<T>): Promise<T> => {
+    for (let step = work.next(); ; step = work.next()) {
+      if (step.done === true) return step.value;
       pauses += 1;
-      queueMicrotask(call);
-      return { cancel() {} };
-    },
+    }
   };
   const ask = async (question: string): Promise<Answer> =>
-    JSON.parse(await look({ ...big, timers, about: ABOUT }, question));
+    JSON.parse(await look({ ...big, slicer: { run }, about: ABOUT }, question));
   const refused = (question: string, code: string, words: RegExp): Promise<void> =>
     assert.rejects(ask(question), (error) => {
       assert.ok(isOpError(error) && error.code === code, String(error));

@@ -15,8 +15,8 @@
  *   events                                     the latest events
  */
 
-import { inSlices, type Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
 import { hostLook, hostPage } from "./dashboard-hosts.js";
@@ -31,7 +31,6 @@ const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces
 const QUESTION_LENGTH_MAX = 500;
 const EVENTS_MAX = 300;
 const NAMES_MAX = 2_000;
-const NAMES_PER_SLICE = 256;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
 /** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not found. */
@@ -40,7 +39,7 @@ export async function look(looking: Looking, question: string): Promise<string> 
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
   }
   const { pathname, searchParams } = new URL(question, "look:/");
-  return await inSlices(looking.timers, answerText(looking, pathname.slice(1), searchParams));
+  return await looking.slicer.run(answerText(looking, pathname.slice(1), searchParams), "background");
 }
 
 function* answerText(looking: Looking, path: string, params: URLSearchParams): Sliced<string> {
@@ -91,7 +90,7 @@ function* namesIn({ view }: Looking, json: string): Sliced<Record<string, string
     names[hostId] = host.labels["name"] || host.raftAddress;
     count += 1;
     if (count === NAMES_MAX) break;
-    if (count % NAMES_PER_SLICE === 0) yield;
+    yield;
   }
   return names;
 }

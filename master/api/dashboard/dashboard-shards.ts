@@ -3,8 +3,8 @@
  * once, in slices.
  */
 
-import type { Sliced } from "../../../shared/env/time-slices.js";
 import { OpError } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
@@ -17,7 +17,6 @@ import { wholeNumber } from "./query-params.js";
 
 const LIMIT = 50;
 const LIMIT_MAX = 200;
-const RECORDS_PER_SLICE = 2_048;
 const EVENTS_MAX = 50;
 const REASON_LENGTH_MAX = 300;
 
@@ -70,10 +69,8 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
   const { after, sort } = wanted;
   let found = 0;
   let before = 0;
-  let looked = 0;
   for (const shard of candidates(leading, wanted.state)) {
-    looked += 1;
-    if (looked % RECORDS_PER_SLICE === 0) yield;
+    yield;
     if (!isFound(shard, wanted)) continue;
     found += 1;
     const load = sort === undefined ? undefined : loadOf(view, shard.shardId);

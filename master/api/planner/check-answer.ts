@@ -1,9 +1,8 @@
 /** Validates the answer of a planner module. One invalid placement means a bug, so the whole answer is refused. */
 import type { ManagedShard, PlannerInput } from "../../../shared/client/masters/index.js";
-import type { Sliced } from "../../../shared/env/time-slices.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 
-const ITEMS_PER_SLICE = 256;
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;
 
 /** Returns the placements that differ from the current state. Throws an Error that names the first invalid value. */
@@ -13,7 +12,7 @@ export function* checkAnswer(answer: unknown, input: PlannerInput): Sliced<Shard
   const unnamed = new Map<unknown, ManagedShard>(input.shards.map((shard) => [shard.shardId, shard]));
   const open: ShardPlacement[] = [];
   for (const [i, item] of answer.entries()) {
-    if (i % ITEMS_PER_SLICE === 0) yield;
+    yield;
     if (typeof item !== "object" || item === null) return wrong(`placement ${i}`, item, "an object");
     const { shardId, ...fields }: Record<string, unknown> = item;
     const shard = unnamed.get(shardId) ?? wrong("shardId", shardId, "a shard of the input, and each one once");

@@ -14,8 +14,8 @@ import {
 } from "../../../shared/client/masters/index.js";
 import { durationText } from "../../../shared/codec/duration.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
-import { inSlices, type Sliced } from "../../../shared/env/time-slices.js";
 import { errorText } from "../../../shared/errors.js";
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
@@ -33,8 +33,6 @@ export interface PlannerRunner {
 
 const ANSWER_MS = 10_000;
 const INTERVALS_AFTER_FAILURE = 10;
-const RECORDS_PER_SLICE = 4_096;
-const SHARDS_PER_SLICE = 128;
 const NOTHING: PlannerAnswer = { placements: [], problem: "" };
 
 export class PlannerRounds {
@@ -74,7 +72,7 @@ export class PlannerRounds {
   }
 
   async #round(): Promise<PlannerAnswer> {
-    const { loop, options } = this.#master;
+    const { loop, slicer } = this.#master;
     const view = loop.view();
     const plan = loop.lastPlan;
     // Without the reports of all hosts the module would decide on wrong facts.
@@ -83,7 +81,7 @@ export class PlannerRounds {
       this.#runner?.stop();
       return NOTHING;
     }
-    const shards = await inSlices(options.env.timers, this.#shardsOf({ view, plan }));
+    const shards = await slicer.run(this.#shardsOf({ view, plan }), "background");
     const answer = shards.length === 0 || this.#closed ? NOTHING : await this.#ask(view, shards);
     if (shards.length === 0 || answer.problem !== "") this.#runner?.stop();
     if (this.#closed || loop.fence?.term !== view.masterTerm) return NOTHING;
@@ -96,18 +94,16 @@ export class PlannerRounds {
     const { db } = leading.view;
     if (db.revision !== this.#chosen.revision) {
       const found: ShardRecord[] = [];
-      let count = 0;
       for (const shard of db.shards.values()) {
         if (!shard.tombstone && hasPlanner(shard.spec)) found.push(shard);
-        count += 1;
-        if (count % RECORDS_PER_SLICE === 0) yield;
+        yield;
       }
       this.#chosen = { revision: db.revision, shards: found.sort((a, b) => a.shardId - b.shardId) };
     }
     const shards: ManagedShard[] = [];
     for (const shard of this.#chosen.shards) {
       shards.push(shardFromWire(shardOf(leading.view, shard, stateOfShard(leading, shard.shardId))));
-      if (shards.length % SHARDS_PER_SLICE === 0) yield;
+      yield;
     }
     return shards;
   }
@@ -121,7 +117,7 @@ export class PlannerRounds {
     });
     try {
       const answer = await Promise.race([this.#runner.ask(input), late]);
-      return { placements: await inSlices(timers, checkAnswer(answer, input)), problem: "" };
+      return { placements: await this.#master.slicer.run(checkAnswer(answer, input), "background"), problem: "" };
     } catch (error) {
       const line = errorText(error)
         .slice(0, 300)

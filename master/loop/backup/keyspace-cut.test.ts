@@ -109,7 +109,7 @@ class SimMaster {
 /** Replaces each shard by a single replica with the state of the backup. */
 async function restore(objects: SimObjects, { name, hosts }: Backup, replicaId: number): Promise<void> {
   const { cluster } = objects;
-  const app = objectApp("objects", [Account], { giveWay: async () => {} });
+  const app = objectApp("objects", [Account]);
   for (const shardId of SHARDS) {
     for (const { host } of cluster.machines) if (host?.machineOf(shardId) !== undefined) await host.stopShard(shardId);
   }

@@ -5,6 +5,7 @@
  * The counts in reports lag behind. So this works in rounds, and after each round waits until all hosts have reported
  * again. A shard whose leadership was transferred is not balanced again for `coolMs`.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
@@ -23,7 +24,6 @@ import {
   toleranceOf,
 } from "./leader-round.js";
 
-const SHARDS_PER_SLICE = 128;
 const EVEN = "leaders.even";
 /**
  * Pause after a round without result, per shard. Checking a shard takes some microseconds, so these checks never use
@@ -37,10 +37,7 @@ export interface LeaderBalance {
   readonly stuck: StuckShard | undefined;
 }
 
-export function* balanceLeaders(
-  ctx: PlanContext,
-  hostIds: readonly HostId[],
-): Generator<void, LeaderBalance, undefined> {
+export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): Sliced<LeaderBalance> {
   const { reportIntervalMs } = ctx.view.config.timing;
   // Pause after a round that found nothing to do, because each round must look up the leader of every shard.
   const restMs = MS_PER_SHARD * ctx.view.db.shards.size;
@@ -54,10 +51,8 @@ export function* balanceLeaders(
   const onlyRules = isEven(ctx, counts) && effortsOf(ctx, counts) === undefined;
   if (!onlyRules) for (const hostId of hostIds) counts.set(hostId, 0);
   const led: Led[] = [];
-  let n = 0;
   for (const shard of ctx.view.db.shards.values()) {
-    n += 1;
-    if (n % SHARDS_PER_SLICE === 0) yield;
+    yield;
     if (onlyRules && shard.spec.placement.length === 0) continue;
     const isCounted = !shard.tombstone && retirementOf(ctx.view.db, shard.shardId) === undefined;
     const claim = isCounted ? ctx.current.leaderOf(shard.shardId) : undefined;
@@ -67,8 +62,8 @@ export function* balanceLeaders(
     led.push({ shard, hostId: claim.hostId, replicaId: claim.info.replicaId, load: claim.info.load });
   }
   const round: Round = { ctx, counts, actions: [], done: new Set() };
-  for (const [i, one] of led.entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+  for (const one of led) {
+    yield;
     preferred(round, one);
   }
   yield* spread(round, led);
@@ -104,12 +99,12 @@ export function keepUneven(ctx: PlanContext): void {
  * Acts only on a difference that persists: it may disappear by itself after elections, and an unstable deployment needs
  * no additional transfers.
  */
-function* spread(round: Round, led: readonly Led[]): Generator<void, void, undefined> {
+function* spread(round: Round, led: readonly Led[]): Sliced<void> {
   const { ctx, counts } = round;
   if (isEven(ctx, counts) || !ctx.held(UNEVEN, ctx.view.config.calmMs)) return;
   const tolerance = toleranceOf(round);
-  for (const [i, one] of led.entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+  for (const one of led) {
+    yield;
     const { shard, hostId } = one;
     const here = counts.get(hostId) ?? 0;
     if (here - Math.min(...counts.values()) <= tolerance || round.done.has(shard.shardId)) continue;
@@ -142,7 +137,7 @@ function effortsOf(ctx: PlanContext, counts: Counts): Extremes | undefined {
 }
 
 /** Transfers leaderships from busy hosts to less busy ones: those of hot shards, or any if no loads are reported. */
-function* relieve(round: Round, led: readonly Led[]): Generator<void, StuckShard | undefined, undefined> {
+function* relieve(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
   const { ctx } = round;
   const efforts = effortsOf(ctx, round.counts);
   if (efforts === undefined || !ctx.held(BUSY, ctx.view.config.calmMs)) return undefined;
@@ -156,13 +151,13 @@ function* relieve(round: Round, led: readonly Led[]): Generator<void, StuckShard
  * Transfers leaderships from the busiest host to the least busy one, as long as the number of leaders stays even. This
  * limit guarantees that the transfers end: a host with busy shards only gets a few leaders fewer.
  */
-function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Generator<void, void, undefined> {
+function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Sliced<void> {
   const { ctx } = round;
   const { coolest, hottest } = efforts;
   let { apart } = efforts;
   const eachLeader = efforts.most / Math.max(1, countOf(round, hottest));
-  for (const [i, one] of led.entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+  for (const one of led) {
+    yield;
     // After one more transfer the number of leaders must still be even, and the difference in load smaller than before.
     if (countOf(round, coolest) + 2 - countOf(round, hottest) > toleranceOf(round) || apart <= 2 * eachLeader) return;
     if (one.hostId !== hottest || !mayLead(ctx, one, coolest)) continue;

@@ -7,6 +7,7 @@
  * moves as done.
  */
 
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import { compareInTable, retirementOf } from "../../db/index.js";
@@ -22,7 +23,6 @@ import { balanceLeaders, keepUneven } from "./balance-leaders.js";
 import type { StuckShard } from "./hot-shards.js";
 import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
 
-const SHARDS_PER_SLICE = 32;
 /** Maximum number of shards per pass that are checked for better places. */
 const PATROL_MAX = 4_000;
 /** Limits of a search for a move: hosts on each side (source and target), and shards per host. */
@@ -37,7 +37,7 @@ export interface Balance {
 const NOTHING: Balance = { actions: [], waits: [] };
 
 /** `busy`: repairs are needed or in progress. */
-export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balance, undefined> {
+export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
   const hosts = inUse(ctx);
   if (hosts.length < 2 || !ctx.mayPlan) return NOTHING;
   const why = whyNotCalm(ctx, busy);
@@ -82,13 +82,9 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefine
 }
 
 /** Moves voters to hosts that fit the placement rules or the spread better. */
-function* improve(
-  ctx: PlanContext,
-  recent: ReadonlyMap<ShardId, Moved>,
-  actions: PlannedAction[],
-): Generator<void, void, undefined> {
-  for (const [i, shardId] of (yield* patrol(ctx)).entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+function* improve(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, actions: PlannedAction[]): Sliced<void> {
+  for (const shardId of yield* patrol(ctx)) {
+    yield;
     const shard = recent.get(shardId)?.hot === true ? undefined : ctx.view.db.shards.get(shardId);
     if (shard === undefined || !isCrowded(ctx, shard)) continue;
     const facts = settled(ctx, shard);
@@ -98,14 +94,12 @@ function* improve(
 }
 
 /** The shards to check in this pass, in table order. It visits only their ids. */
-function* patrol({ view, seed }: PlanContext): Generator<void, readonly ShardId[], undefined> {
+function* patrol({ view, seed }: PlanContext): Sliced<readonly ShardId[]> {
   const { shards, nextShardId } = view.db;
   const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
   const found: ShardId[] = [];
-  let looked = 0;
   for (let shardId = seed % parts; shardId < nextShardId; shardId += parts) {
-    looked += 1;
-    if (looked % PATROL_MAX === 0) yield;
+    yield;
     if (shards.has(shardId)) found.push(shardId);
   }
   return found.sort(compareInTable);
@@ -163,7 +157,7 @@ interface Evening {
  * Moves one replica at a time from the host with the most to the host with the fewest, until they are even or a limit
  * is reached.
  */
-function* even({ ctx, hosts, recent, actions }: Evening): Generator<void, void, undefined> {
+function* even({ ctx, hosts, recent, actions }: Evening): Sliced<void> {
   const tolerance = toleranceOf(ctx, hosts);
   const { movesMax } = ctx.view.config;
   for (let n = 0; n < movesMax; n++) {

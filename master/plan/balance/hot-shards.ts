@@ -9,6 +9,7 @@
  *   and moving it back would not help.
  * - The numbers of leaders stay even. If they would not, a quiet shard moves the other way.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardFacts } from "../shard-status.js";
 import {
@@ -81,7 +82,7 @@ function requestsOf({ load }: Led): number {
 }
 
 /** Transfers the leaderships of hot shards. If none can be transferred, returns the hottest shard that is stuck. */
-export function* relieveHot(round: Round, led: readonly Led[]): Generator<void, StuckShard | undefined, undefined> {
+export function* relieveHot(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
   const { ctx, actions } = round;
   if (ctx.cooling(RELIEVED, ctx.view.config.calmMs)) return undefined;
   const efforts = new Efforts(round, led);

@@ -3,6 +3,7 @@
  * unavailable. This needs no operation: it changes no membership, can be repeated at any time, and depends on the
  * current state only.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
@@ -22,7 +23,7 @@ export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
 }
 
 /** Transfers leaderships away from slow hosts, within the limits for transfers. */
-export function* leaveSlowHosts(ctx: PlanContext): Generator<void, readonly PlannedAction[], undefined> {
+export function* leaveSlowHosts(ctx: PlanContext): Sliced<readonly PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const [hostId, why] of ctx.slow.hosts) {
     for (const { isLeader, shardId } of ctx.view.image.replicasOn(hostId)) {

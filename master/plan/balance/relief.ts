@@ -5,6 +5,7 @@
  * replicas that free the resource, only as many as are needed, and never to a worse spread. Only a shard whose members
  * are all live is moved, because its quorum would otherwise depend on the new member.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, placesOf, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
@@ -15,7 +16,6 @@ import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./mov
 
 /** Only the hosts with the most room are tried. */
 const TARGETS_MAX = 64;
-const SHARDS_PER_SLICE = 16;
 /** Number of different obstacles that are kept for a host. */
 const OBSTACLES_MAX = 3;
 
@@ -26,7 +26,7 @@ export interface Relief {
 }
 
 /** `areRepairsQueued`: repairs that have a place wait for a limit of copies. */
-export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Generator<void, Relief, undefined> {
+export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Relief> {
   const relief: Relief = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
     for (const resource of RESOURCES) {
@@ -62,7 +62,7 @@ function* unload(
   from: HostId,
   resource: Resource,
   actions: PlannedAction[],
-): Generator<void, ReliefObstacle[]> {
+): Sliced<ReliefObstacle[]> {
   const { room } = ctx;
   const targets = inUse(ctx).filter(({ hostId }) => !room.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
@@ -77,8 +77,8 @@ function* unload(
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
   let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
   const obstacles = new Map<string, ReliefObstacle>();
-  for (const [i, { shardId, bytes }] of held.filter((one) => one.bytes > 0 && !one.leaves).entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+  for (const { shardId, bytes } of held.filter((one) => one.bytes > 0 && !one.leaves)) {
+    yield;
     if (!room.isAbove(from, resource, "relief", freedBytes)) break;
     const move = moveAway(unloading, shardId);
     // Many shards have the same obstacle.

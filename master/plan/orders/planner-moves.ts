@@ -6,6 +6,7 @@
  * and the numbers of members never change. A replica or leadership does not return to a host within `coolMs`, so a
  * module that changes its mind all the time causes a limited number of copies and elections.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
@@ -20,20 +21,15 @@ import type { LedShard } from "./changeable.js";
 import { ledShard, whyNotLead } from "./leader-move.js";
 import { whyForbidden } from "./replica-move.js";
 
-const SHARDS_PER_SLICE = 32;
-
 /** An action, or the reason why it is not taken; undefined = there is nothing to do. */
 type Step = PlannedAction | { readonly blocked: ModuleStep } | undefined;
 
 /** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
-export function* followPlanner(
-  ctx: PlanContext,
-  statuses: Map<ShardId, ShardStatus>,
-): Generator<void, PlannedAction[], undefined> {
+export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardStatus>): Sliced<PlannedAction[]> {
   const actions: PlannedAction[] = [];
   if (!ctx.mayPlan) return actions;
-  for (const [i, wanted] of (ctx.view.planner?.placements ?? []).entries()) {
-    if (i % SHARDS_PER_SLICE === 0) yield;
+  for (const wanted of ctx.view.planner?.placements ?? []) {
+    yield;
     const { shardId } = wanted;
     const status = statuses.get(shardId);
     if (status !== undefined && status.health !== "healthy") continue;

@@ -1,13 +1,13 @@
 /** The rule for room, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { atOnce } from "../../../shared/sliced.js";
 import { join, many, moves } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { forecastDrain, orderMove, roomNotes } from "../index.js";
-import { atOnce } from "../plan.js";
 import { DISK, type ResourceName } from "./resources.js";
 import { Room } from "./room.js";
 

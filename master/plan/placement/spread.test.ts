@@ -1,11 +1,11 @@
 /** Sites of 2 + 2 + 1 hosts: repairs and drains keep a voter in each, and the masters know the shards that lack one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { atOnce } from "../../../shared/sliced.js";
 import { join, LONG_MS, many } from "../../../test/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";
 import { forecastDrain, SpreadWatch } from "../index.js";
-import { atOnce } from "../plan.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
 const zoneOf = (i: number) => ({ zone: ZONES[i] ?? "" });

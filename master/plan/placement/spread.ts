@@ -3,11 +3,10 @@
  * `vary` rule than the hosts in use make necessary. That depends on shard 0 alone, so a shard is checked only when its
  * record or the hosts change, and a quiet shard costs a plan nothing.
  */
+import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
 import { fits, labelOf, parseRules } from "./placement-rules.js";
-
-const SHARDS_PER_SLICE = 1_024;
 
 /** A label, and the fewest voters that have to share one of its values. */
 interface Demand {
@@ -22,16 +21,15 @@ export class SpreadWatch {
   readonly #demands = new Map<string, readonly Demand[]>();
   #db: MasterView | undefined;
 
-  *update(db: MasterView): Generator<void, void, undefined> {
+  *update(db: MasterView): Sliced<void> {
     const before = this.#db;
     this.#db = db;
     const differs = (hostId: string): boolean =>
       placeText(before?.hosts.get(hostId)) !== placeText(db.hosts.get(hostId));
     const isAll = before === undefined || [...changedKeys(before.hosts, db.hosts)].some(differs);
     if (isAll) this.#demands.clear();
-    let count = 0;
     for (const shardId of isAll ? idsOf(db) : changedKeys(before.shards, db.shards)) {
-      if (++count % SHARDS_PER_SLICE === 0) yield;
+      yield;
       const key = this.#crowdedLabel(db, db.shards.get(shardId));
       if (key === undefined) this.crowded.delete(shardId);
       else this.crowded.set(shardId, key);

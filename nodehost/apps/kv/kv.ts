@@ -15,7 +15,7 @@ import { KvStore, KvView } from "./kv-store.js";
 
 /** Options of the machines of kv and kv-disk. */
 export interface KvOptions {
-  /** Resolves after one turn of the event loop (a timer). Called while a snapshot is saved or restored. */
+  /** Awaited now and then while a snapshot is saved or restored. Not needed on a NodeHost, which paces snapshots. */
   readonly giveWay?: () => Promise<void>;
 }
 

@@ -6,6 +6,9 @@ import type { AutoPromote, ReplicaConfig } from "../../../shared/types/replica-c
 import type { PromotionPolicy } from "../../raft/types.js";
 import { isCompression } from "../../rsm/index.js";
 
+/** The default of `electionTicks`. */
+export const ELECTION_TICKS = 10;
+
 /** With less accurate clocks a lease would be too short to be useful. */
 const CLOCK_DRIFT_RATIO_MAX = 0.3;
 const FLAGS = [
@@ -55,7 +58,7 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
   const full: FullReplicaConfig = {
     shardId: config.shardId,
     replicaId: config.replicaId,
-    electionTicks: config.electionTicks ?? 10,
+    electionTicks: config.electionTicks ?? ELECTION_TICKS,
     heartbeatTicks: config.heartbeatTicks ?? 1,
     preVote: config.preVote ?? true,
     checkQuorum: config.checkQuorum ?? true,

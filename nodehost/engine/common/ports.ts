@@ -1,11 +1,11 @@
 /** The interfaces that the engine gets from its creator, and those that each replica gets from the engine. */
 
 import type { Env, Logger } from "../../../shared/env/env.js";
+import type { Slicer } from "../../../shared/env/slicer.js";
 import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
-import type { Background } from "../../rsm/index.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
 import type { Transport } from "../../transport/port.js";
@@ -91,7 +91,7 @@ export interface ReplicaPorts {
   readonly rttMs: number;
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
-  readonly background: Background;
+  readonly slicer: Slicer;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;

@@ -14,7 +14,7 @@ const SLOWDOWN_MAX = 8;
 
 /**
  * All streams of one direction share the limit. It is a fixed rate, and the more the clients of the host are delayed, the
- * longer the next chunk waits. That protects disk and network; `Background` protects the event loop.
+ * longer the next chunk waits. That protects disk and network; the `Slicer` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;

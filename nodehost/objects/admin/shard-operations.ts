@@ -111,7 +111,7 @@ type Action<Argument, Result> =
   | { readonly answer: Run<Argument, ObjectAnswer> }
   | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
 
-/** `work` is the row of the operation in the gate. `isBackground`: it gives way to calls. */
+/** `work` is the row of the operation in the gate. `isBackground`: it waits for a slice of background work. */
 type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: true } & Action<Argument, Result>;
 
 /** The gRPC service answers `caller`, because only it knows the caller. `inside` is a call of an object. */
@@ -154,7 +154,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     work: "objectOperation",
     run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs),
   },
-  export: { work: "shardOperation", isBackground: true, run: (page, { machine }) => pageOf(machine, page) },
+  export: { work: "shardOperation", isBackground: true, run: pageOf },
   rows: { work: "objectOperation", isBackground: true, run: (page, { machine }) => exportedRows(machine, { ...page }) },
   timers: {
     work: "objectOperation",
@@ -221,7 +221,7 @@ export async function runOperation(parts: Operated, call: ObjectCall, options: C
   const request = { ...parts, machine: replica.machine, call, options };
   if ("answer" in handler) return await handler.answer(argument, request);
   await replica.readPoint(options);
-  if (handler.isBackground) await replica.giveWay?.();
+  if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
   if (spec.level !== undefined) await demandLevel(replica, options, spec.level);
   checkStillRuns(handler.work, replica.machine);
@@ -370,13 +370,23 @@ function failingOf(task: Task): FailingTask {
   };
 }
 
-function pageOf(machine: ShardMachine, page: ExportPage): EncodedRecord[] {
+/** Each record is one step, so commands may run between two records, as they do between two pages. */
+async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
   const records: EncodedRecord[] = [];
   let bytes = 0;
   for (const key of machine.keys(type, after, page.records ?? PAGE.records)) {
+    if (bytes >= (page.bytes ?? PAGE.bytes)) break;
+    // An empty page ends the export, so the first object must not be removed during a wait.
+    const wait = records.length === 0 ? undefined : replica.nextStep?.();
+    if (wait !== undefined) {
+      await wait;
+      replica.checkReadable();
+      // A split has begun. The request for the next page passes the gate again.
+      if (!mayRun("shardOperation", machine)) break;
+    }
     const stored = machine.find(type, key);
-    if (stored === undefined || bytes >= (page.bytes ?? PAGE.bytes)) break;
+    if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored, withStamps);

@@ -53,10 +53,10 @@ function refusal(what: string): OpError {
 
 /** Lets the host report the splits of its object shards to the masters, and make their children. */
 export function splitObjects(
-  host: Pick<HostCalls, "machineOf" | "background">,
+  host: Pick<HostCalls, "machineOf" | "slicer">,
   backlogOf: (shardId: ShardId) => string | undefined,
 ): NonNullable<AttachedObjects["splits"]> {
-  const giveWay = (): Promise<void> | undefined => host.background.turn(true);
+  const nextStep = (): Promise<void> | undefined => host.slicer.nextStep("urgent");
   return {
     backlogOf,
     splitOf(shardId) {
@@ -65,6 +65,6 @@ export function splitObjects(
       const { splitId, phase, sealedIndex, children } = machine.split;
       return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
     },
-    childPayload: (payload, child) => childPayload(payload, { ...child, giveWay }),
+    childPayload: (payload, child) => childPayload(payload, { ...child, nextStep }),
   };
 }

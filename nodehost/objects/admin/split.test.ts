@@ -24,7 +24,6 @@ import { plainMessage } from "../state/task.js";
 import { SlotCache } from "../table/slot-cache.js";
 
 const NEVER = new AbortController().signal;
-const giveWay = async (): Promise<void> => {};
 const KEYS = [...Array.from({ length: 16 }, (_, at) => `key ${at * at}`), "schlüssel", "鍵", "🔑"];
 const CHILDREN = [2, 3];
 const LOWER = { splitId: 1, firstSlot: 0, lastSlot: SLOTS / 2 - 1 };
@@ -81,7 +80,7 @@ async function filled(keys = KEYS): Promise<SplitShards> {
 }
 
 async function restored(chunks: readonly Uint8Array[]): Promise<ObjectMachine> {
-  const machine = new ObjectMachine(1, new Map(), { giveWay });
+  const machine = new ObjectMachine(1, new Map());
   await machine.recoverFromSnapshot(streamOf(chunks), NEVER);
   return machine;
 }
@@ -264,7 +263,7 @@ test("a large parent is worked through in slices, between which other work runs"
   let turns = 0;
   const child = await childOf([Buffer.concat(await shards.snapshot())], {
     ...LOWER,
-    giveWay: async () => void turns++,
+    nextStep: async () => void turns++,
   });
   assert.ok(turns >= 10 && child.every(({ length }) => length < 100_000));
 });
@@ -316,7 +315,7 @@ test("on disk a child is the same as in memory, and a retired parent opens witho
   const { children } = await shards.seal(1);
   const parent = await shards.snapshot();
   const opened = async (directory: string): Promise<DiskObjectMachine> => {
-    const machine = new DiskObjectMachine(1, new Map(), { giveWay, directory, cache: new SlotCache(20_000) });
+    const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new SlotCache(20_000) });
     t.after(() => machine.close());
     await machine.open(NEVER);
     return machine;
@@ -345,7 +344,7 @@ test("a retired parent gives the space of its file back while it runs, but not w
     await shards.operate(1, "import", { records: [{ type: "box", key, state }], replace: false });
   const { children } = await shards.seal(1);
   for (const isRead of [false, true]) {
-    const options = { giveWay, directory: await tempDir(), cache: new SlotCache(20_000) };
+    const options = { directory: await tempDir(), cache: new SlotCache(20_000) };
     const [disk, again] = [new DiskObjectMachine(1, new Map(), options), new DiskObjectMachine(1, new Map(), options)];
     t.after(() => Promise.all([disk.close(), again.close()]));
     const isLarge = (): boolean => statSync(join(options.directory, "data.mdb")).size > 1_000_000;

@@ -14,6 +14,7 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { readMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { NextStep } from "../../../shared/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { readCalledKey } from "../state/answers.js";
 import {
@@ -33,15 +34,14 @@ import { ChildRows } from "./child-rows.js";
 type Chunks = AsyncIterable<Uint8Array>;
 
 /** Input that is worked through in about a millisecond. */
-const SLICE_BYTES = 64 * 1024;
+const STEP_BYTES = 64 * 1024;
 
 export interface ChildOptions {
   readonly splitId: number;
   readonly firstSlot: number;
   /** Included. */
   readonly lastSlot: number;
-  /** Resolves when the next slice may be worked through. */
-  readonly giveWay?: () => Promise<void> | undefined;
+  readonly nextStep?: NextStep;
 }
 
 /**
@@ -53,15 +53,15 @@ export async function* childPayload(payload: Chunks, options: ChildOptions): Chu
   const frames = new SnapshotFrames(child);
   let unpaused = 0;
   for await (const chunk of payload) {
-    for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
-      const slice = chunk.subarray(at, at + SLICE_BYTES);
+    for (let at = 0; at < chunk.length; at += STEP_BYTES) {
+      const slice = chunk.subarray(at, at + STEP_BYTES);
       frames.add(slice);
       unpaused += slice.length;
-      if (unpaused < SLICE_BYTES) continue;
+      if (unpaused < STEP_BYTES) continue;
       unpaused = 0;
       const bytes = child.take();
       if (bytes.length > 0) yield bytes;
-      await options.giveWay?.();
+      await options.nextStep?.();
     }
   }
   frames.end();

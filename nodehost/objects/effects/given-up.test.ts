@@ -141,7 +141,7 @@ test("a flood of one effect stays within both limits, and pushes out no other", 
 
 test("on disk the list is the same after each start, and a repeated report is listed once", async (t) => {
   const shards = await shardsWith(4, ...["a", "b", "c"].map((key): [string, string, string] => [key, "work", "hangs"]));
-  const options = { giveWay: async () => {}, cache: new SlotCache(1e6), directory: await tempDir() };
+  const options = { cache: new SlotCache(1e6), directory: await tempDir() };
   const { signal } = new AbortController();
   const reopen = async (old?: DiskObjectMachine): Promise<DiskObjectMachine> => {
     await old?.close();
@@ -170,7 +170,7 @@ test("on disk the list is the same after each start, and a repeated report is li
 });
 
 test("damaged entries do not make the machine throw", () => {
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   machine.update([{ index: 1, cmd: levelEntry(4) }]);
   const report = { id: 1, attempt: 1, givenUp: { timeMs: 1, reason: "", error: "" } };
   const heads = [

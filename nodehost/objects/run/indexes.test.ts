@@ -214,7 +214,7 @@ const GOLDEN = [
 ];
 
 test("replicas keep newer values than those of a fill, refuse older versions, and write these bytes", async () => {
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }])[0]?.value;
   assert.deepEqual(ENTRIES.map(apply), new Array(ENTRIES.length).fill(0));
   const index = machine.data.indexesOf("t")[0] ?? assert.fail();

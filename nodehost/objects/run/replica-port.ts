@@ -63,8 +63,8 @@ export interface ReplicaPort {
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
   compact?(): void;
-  /** Resolves when a page of background work may run. Undefined without a host. */
-  giveWay?(): Promise<void> | undefined;
+  /** Resolves when the next step of background work may run. Undefined without a host. */
+  nextStep?(): Promise<void> | undefined;
   /** Rejects with what a caller is told about a type or method that this host lacks. Default: with `error`. */
   explainUnknown?(error: OpError): Promise<never>;
   /** Resolves when the machine has everything that was acknowledged before the call. */

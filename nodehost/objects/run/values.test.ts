@@ -148,7 +148,7 @@ test("a query that changes a Map is answered, and logged once", (t) => {
   const warn = t.mock.fn();
   const logger = Object.assign(Object.create(silentLogger), { warn });
   const application = new Application({ random: seededRandom(1), logger }, {});
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   const subject = new CommandBatch(machine, { type: "t", key: "k" }, 0);
   const answers = ["read", "take", "take", "read"].map((name) => {
     const method = application.methods(T).named.get(name) ?? assert.fail();

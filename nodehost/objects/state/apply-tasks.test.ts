@@ -45,7 +45,7 @@ const retry = { retry: { dueMs: 7, error: "e" } };
 const completion = (kind: number) => ({ completion: { kind, code: "c", value: args } });
 
 function tasksAfter(...commands: Uint8Array[]): string[] {
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   machine.update(commands.map((cmd, at) => ({ index: at + 1, cmd })));
   return [...machine.tasks.all.values()].map((task) =>
     [task.name, task.failures, ...(task.kind === TaskKind.Effect ? [task.attempts, task.runner] : [])].join(" "),
@@ -69,7 +69,7 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
 });
 
 test("the copy on disk follows an effect that changes under its id", async () => {
-  const options = { giveWay: async () => {} };
+  const options = {};
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
   const copy = new DiskMirror(new RowTable(ROW_KIND));
   for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {

@@ -16,7 +16,6 @@ import { DiskObjectMachine } from "./disk-machine.js";
 import { ObjectMachine, type ShardMachine } from "./machine.js";
 
 const NEVER = new AbortController().signal;
-const giveWay = async (): Promise<void> => {};
 
 const Note = defineObject("note", {
   initial: () => ({ text: "" }),
@@ -44,7 +43,7 @@ const Note = defineObject("note", {
 });
 
 async function opened(t: TestContext, directory: string): Promise<DiskObjectMachine> {
-  const machine = new DiskObjectMachine(1, new Map(), { giveWay, directory, cache: new SlotCache(20_000) });
+  const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new SlotCache(20_000) });
   t.after(() => machine.close());
   await machine.open(NEVER);
   return machine;
@@ -68,7 +67,7 @@ async function logOf(t: TestContext, commands: number) {
 
 /** Everything that a machine holds, in a form that does not depend on its storage. */
 async function contentOf(machine: ShardMachine): Promise<unknown> {
-  const copy = new ObjectMachine(1, new Map(), { giveWay });
+  const copy = new ObjectMachine(1, new Map());
   await copy.recoverFromSnapshot(snapshotOf(machine), NEVER);
   const { answers, tasks, sent } = copy.prepareSnapshot();
   const clients = answers.map((client) => JSON.stringify(client)).sort();
@@ -84,7 +83,7 @@ async function* snapshotOf(machine: ShardMachine, failsAfter = Number.POSITIVE_I
 
 test("after each restart, clean or not, a machine on disk has the state that one in memory has", async (t) => {
   const log = await logOf(t, 200);
-  const memory = new ObjectMachine(1, new Map(), { giveWay });
+  const memory = new ObjectMachine(1, new Map());
   let directory = await tempDir();
   let disk = await opened(t, directory);
   for (const [at, entry] of log.entries()) {
@@ -106,7 +105,7 @@ test("after each restart, clean or not, a machine on disk has the state that one
 
 test("a snapshot from memory replaces a state on disk, and one that breaks off leaves an empty machine", async (t) => {
   const log = await logOf(t, 100);
-  const memory = new ObjectMachine(1, new Map(), { giveWay });
+  const memory = new ObjectMachine(1, new Map());
   memory.update(log);
   const directory = await tempDir();
   let disk = await opened(t, directory);
@@ -127,7 +126,7 @@ test("a snapshot that takes several transactions has the right totals, also afte
   const update = t.mock.method(shards.machine(), "update");
   for (let n = 0; n < 60; n++) await shards.call(`k${n % 50}`, "write", [`text ${n}`, 80]);
   const log = update.mock.calls.flatMap((call) => call.arguments[0]);
-  const [memory, directory, crashed] = [new ObjectMachine(1, new Map(), { giveWay }), await tempDir(), await tempDir()];
+  const [memory, directory, crashed] = [new ObjectMachine(1, new Map()), await tempDir(), await tempDir()];
   memory.update(log.slice(0, -5));
   const disk = await opened(t, directory);
   // It breaks off while a transaction is under way.

@@ -8,7 +8,7 @@ import { HELD, ObjectMachine } from "./machine.js";
 import { TaskKind } from "./task.js";
 
 test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }])[0];
   const message = {
     kind: TaskKind.Message,

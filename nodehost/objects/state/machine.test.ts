@@ -64,7 +64,7 @@ const id = (number: number, confirmed = 0): CallId => ({ client: "c", number, la
 
 /** Applies outcomes one by one, as a log would. */
 class Replica {
-  readonly machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  readonly machine = new ObjectMachine(1, new Map());
   readonly commands: Uint8Array[] = [];
 
   /** Returns whether the outcome was accepted. */

@@ -18,6 +18,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { HASH_IN_STEPS, type NextStep } from "../../../shared/sliced.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
@@ -122,8 +123,6 @@ export interface MachineListener extends TaskListener {
   onClosed(): void;
 }
 
-/** Bytes that are hashed between two turns of the event loop. */
-const SLICE_BYTES = 256 * 1024;
 /** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
 const WORK_HEAP_BYTES = 300;
 /**
@@ -139,7 +138,6 @@ export abstract class ShardMachine {
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
-  readonly #options: MachineOptions;
   readonly #cache: SlotCache;
   /** The tables of a machine in memory. Those of a machine on disk stay empty. */
   #memory: MemoryTables;
@@ -157,12 +155,11 @@ export abstract class ShardMachine {
   #split = NEVER_SPLIT;
   #replayBytes = 0;
 
-  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions) {
+  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions = {}) {
     this.replicaId = replicaId;
     this.definitions = definitions;
-    this.#options = options;
     this.#cache = options.cache ?? new SlotCache(LIMITS.objectCacheBytes);
-    this.#memory = memoryTables(this.#cache, options.giveWay);
+    this.#memory = memoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
   }
 
@@ -613,7 +610,7 @@ export abstract class ShardMachine {
       ...loaders,
     });
     // A disk may still have the tables of a shard that was retired just before a crash.
-    this.#restore(head, isRetired(head) ? memoryTables(this.#cache, this.#options.giveWay) : tables);
+    this.#restore(head, isRetired(head) ? memoryTables(this.#cache) : tables);
   }
 
   #restore(head: SnapshotHead, tables: Tables): void {
@@ -637,7 +634,7 @@ export abstract class ShardMachine {
   protected clear(): void {
     this.#replayBytes = this[REPLAY_BYTES]();
     this.#memory.objects.release();
-    this.#memory = memoryTables(this.#cache, this.#options.giveWay);
+    this.#memory = memoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
@@ -662,11 +659,15 @@ export abstract class ShardMachine {
     this.listener?.onClosed();
   }
 
-  /** The sum of the hashes of all parts. */
-  async getHash(): Promise<string> {
+  getHash(): Promise<string> {
+    return this[HASH_IN_STEPS](() => undefined);
+  }
+
+  /** The sum of the hashes of all parts, at the time of the call. */
+  async [HASH_IN_STEPS](nextStep: NextStep): Promise<string> {
     const { objects, rows } = this.#data.tables;
     const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
-    const tableHashes = await Promise.all([objects.hash(), rows.hash()]);
+    const tableHashes = await Promise.all([objects.hash(nextStep), rows.hash(nextStep)]);
     const w = new ValueWriter();
     let sum = 0;
     let bytes = 0;
@@ -677,8 +678,8 @@ export abstract class ShardMachine {
     const add = async <T>(items: readonly T[], hash: (item: T) => number): Promise<void> => {
       for (const item of items) {
         sum = (sum + hash(item)) | 0;
-        if (bytes < SLICE_BYTES) continue;
-        await this.#options.giveWay();
+        if (bytes < PIECE_BYTES) continue;
+        await nextStep();
         bytes = 0;
       }
     };

@@ -71,8 +71,8 @@ export interface MemoryTables extends Tables {
   readonly rows: RowTable;
 }
 
-export function memoryTables(cache: SlotCache, giveWay: () => Promise<void>): MemoryTables {
-  return { objects: new ObjectTable(objectKind(), cache, giveWay), rows: new RowTable(ROW_KIND) };
+export function memoryTables(cache: SlotCache): MemoryTables {
+  return { objects: new ObjectTable(objectKind(), cache), rows: new RowTable(ROW_KIND) };
 }
 
 /** The indexes of one type at feature level 3. */

@@ -81,13 +81,11 @@ export interface MachineView extends SnapshotHead {
 export type SmallParts = Omit<MachineView, "objects" | "rows">;
 
 export interface MachineOptions {
-  /** Resolves after one turn of the event loop. */
-  readonly giveWay: () => Promise<void>;
   /** For decoded objects. The machines of an app share it. Default: a small one for this machine. */
   readonly cache?: SlotCache;
 }
 
-/** The sink of a host gives way to calls after each write. */
+/** Each write to the sink of a host ends a step of sliced work. */
 export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {

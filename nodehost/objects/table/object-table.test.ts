@@ -25,7 +25,7 @@ function open(cacheBytes: number) {
       return kind.encode(value);
     },
   };
-  return { cache, calls, table: new ObjectTable(counting, cache, async () => {}) };
+  return { cache, calls, table: new ObjectTable(counting, cache) };
 }
 
 /** `size` is the bound that the changes of the object have added up to. */

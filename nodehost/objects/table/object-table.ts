@@ -9,14 +9,15 @@
  */
 
 import { firstOf, type KeyRange, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import type { NextStep } from "../../../shared/sliced.js";
 import { pageGapOf } from "../../../shared/types/heap.js";
 import { type Footprint, Footprints } from "./footprint.js";
 import { Pages } from "./pages.js";
 import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
-/** Bytes that are hashed between two turns of the event loop. */
-const SLICE_BYTES = 64 * 1024;
+/** Bytes that are hashed in one step. */
+const STEP_BYTES = 64 * 1024;
 /** The heap of a `Slot` itself. */
 const SLOT_BYTES = 150;
 /** Up to this size no tree is much smaller than its string, so the tree is not measured. */
@@ -187,12 +188,10 @@ export class ObjectTable<Value> implements Table<Value> {
   readonly #footprints = new Footprints();
   readonly #kind: ObjectKind<Value>;
   readonly #cache: SlotCache;
-  readonly #giveWay: () => Promise<void>;
 
-  constructor(kind: ObjectKind<Value>, cache: SlotCache, giveWay: () => Promise<void>) {
+  constructor(kind: ObjectKind<Value>, cache: SlotCache) {
     this.#kind = kind;
     this.#cache = cache;
-    this.#giveWay = giveWay;
   }
 
   get footprint(): Footprint {
@@ -299,13 +298,13 @@ export class ObjectTable<Value> implements Table<Value> {
     };
   }
 
-  async hash(): Promise<number> {
+  async hash(nextStep?: NextStep): Promise<number> {
     let [sum, bytes] = [0, 0];
     for (const { prefix, key, value } of this.view()) {
       sum = (sum + this.#kind.hashEncoded(prefix, key, value)) | 0;
       bytes += key.length + value.length;
-      if (bytes < SLICE_BYTES) continue;
-      await this.#giveWay();
+      if (bytes < STEP_BYTES) continue;
+      await nextStep?.();
       bytes = 0;
     }
     return sum;

@@ -6,6 +6,7 @@
  * Invariant: values are never changed in place, so a view may share them with its table.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
+import type { NextStep } from "../../../shared/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
 export interface Entry<Value> {
@@ -36,7 +37,7 @@ export interface Table<Value> {
   /** Later changes do not show in the view. */
   view(): TableView;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
-  hash(): Promise<number>;
+  hash(nextStep?: NextStep): Promise<number>;
 }
 
 /** Tells a table how to hash, encode and measure its values. */

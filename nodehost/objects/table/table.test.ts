@@ -16,10 +16,8 @@ interface Opened {
   stir(choice: number): Promise<void>;
 }
 
-const giveWay = async (): Promise<void> => {};
-
 function inMemory(table: Table<string>): Opened {
-  return { table: () => table, stir: giveWay };
+  return { table: () => table, stir: async () => {} };
 }
 
 /** Changes go on during a write, and sometimes the table is opened again. */
@@ -46,7 +44,7 @@ const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
   "of rows in memory": () => inMemory(new RowTable(ROW_KIND)),
   "of objects in memory": () => {
     const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) => ROW_KIND.hash(prefix, key, latin1Of(bytes));
-    return inMemory(new ObjectTable({ ...ROW_KIND, hashEncoded }, new SlotCache(50_000), giveWay));
+    return inMemory(new ObjectTable({ ...ROW_KIND, hashEncoded }, new SlotCache(50_000)));
   },
   "on disk": onDisk,
 };

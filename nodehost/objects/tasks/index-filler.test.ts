@@ -281,7 +281,7 @@ const GOLDEN = [
 ];
 
 test("replicas keep newer values than those of a page, and write these bytes at level 4", async () => {
-  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const machine = new ObjectMachine(1, new Map());
   for (const cmd of ENTRIES) assert.equal(machine.update([{ index: machine.index + 1, cmd }])[0]?.value, 0);
   const [index = assert.fail()] = machine.data.indexesOf("t");
   assert.deepEqual(machine.data.places(index, {}, 9), ["snew\u0000a"]);

@@ -38,7 +38,7 @@ export class Maintenance {
   }
 
   async #step(): Promise<number | undefined> {
-    await this.#replica.giveWay?.();
+    await this.#replica.nextStep?.();
     const { machine } = this.#replica;
     if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner || !mayRun("upkeep", machine)) {
       this.#filler.reset();

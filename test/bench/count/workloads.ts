@@ -72,10 +72,7 @@ export async function prepare({ callers, payloadBytes }: Workload): Promise<Run>
 }
 
 async function deposits(): Promise<{ deployment: Deployment; call: Call }> {
-  const deployment = await Deployment.open(
-    objectApp("accounts", [Account], { giveWay: async () => {} }),
-    KEYSPACE_SHARDS,
-  );
+  const deployment = await Deployment.open(objectApp("accounts", [Account]), KEYSPACE_SHARDS);
   const route = new Route(deployment.connect(), TIMEOUT_MS);
   const ids = new CallIds(deployment.cluster.env.wallClockMs);
   const transport: HandleTransport = {

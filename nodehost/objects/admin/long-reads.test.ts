@@ -1,0 +1,51 @@
+/** A page of an export and the hash of a shard are read in steps, between which commands run. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { pause } from "../../../shared/env/env.js";
+import { HASH_IN_STEPS } from "../../../shared/sliced.js";
+import { SplitShards } from "../../../test/kit/split-shards.js";
+import { defineObject } from "../../objects.js";
+
+const Note = defineObject("note", {
+  initial: () => ({ text: "" }),
+  commands: {
+    write({ state }, text: string) {
+      state.text = text;
+    },
+    drop: ({ remove }) => remove(),
+  },
+});
+
+async function filled(text: string): Promise<SplitShards> {
+  const shards = new SplitShards([Note]);
+  for (const key of ["a", "b", "c", "d"]) await shards.call(key, "write", [text]);
+  return shards;
+}
+
+/** The keys of a page whose steps take a second each. `meanwhile` runs after its first record. */
+async function pageWith(meanwhile: (shards: SplitShards) => Promise<unknown>): Promise<string[]> {
+  const shards = await filled("x");
+  shards.nextStep = () => pause(shards.env.timers, 1_000);
+  const page = shards.ask(1, "export", { type: "note", after: undefined });
+  await shards.world.run(1_500);
+  await meanwhile(shards);
+  return (await shards.world.until(page)).map(({ key }) => key);
+}
+
+test("a page goes on behind an object that is removed between its steps", async () => {
+  assert.deepEqual(await pageWith((shards) => shards.call("b", "drop")), ["a", "c", "d"]);
+});
+
+test("a page ends early when a split freezes its shard", async () => {
+  assert.deepEqual(await pageWith((shards) => shards.operate(1, "freeze", { splitId: 1 })), ["a"]);
+});
+
+test("a hash belongs to the state at its beginning, whatever is written between its steps", async () => {
+  const shards = await filled("x".repeat(70_000));
+  const expected = await shards.machine().getHash();
+  let steps = 0;
+  const hash = await shards.machine()[HASH_IN_STEPS](async () => {
+    await shards.call("d", "write", [`${++steps}`]);
+  });
+  assert.deepEqual([hash, steps], [expected, 4]);
+});

@@ -1,0 +1,22 @@
+/** Long work in small steps. The `Slicer` (env/slicer.ts) shares the event loop between such work and calls. */
+
+/** Yields after each step, which should take a millisecond at most. Other events may happen at any `yield`. */
+export type Sliced<T> = Generator<void, T, undefined>;
+
+/** For asynchronous work: resolves when its next step may run; undefined if that may run at once. */
+export type NextStep = () => Promise<void> | undefined;
+
+/** The method of a state machine of Drumline that takes the place of a `getHash` which reads the whole state. */
+export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
+
+export interface HashedInSteps {
+  [HASH_IN_STEPS](nextStep: NextStep): Promise<string>;
+}
+
+/** Runs all steps without a break. */
+export function atOnce<T>(work: Sliced<T>): T {
+  for (;;) {
+    const step = work.next();
+    if (step.done === true) return step.value;
+  }
+}
