@@ -323,7 +323,7 @@ class HostObjects implements ObjectCalls {
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),
       // A request that fails is made again at the next start of the replica.
       compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
-      giveWay: () => host.background.turn(),
+      nextStep: () => host.slicer.nextStep("background"),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),
       watch: (query, options) => host.watch(shardId, query, options),

@@ -15,8 +15,8 @@ export interface ObjectHost
     | "machineOf"
     | "getShardInfo"
     | "getLeaderId"
-    | "background"
     | "capacity"
+    | "slicer"
     | "requestSnapshot"
     // Writes and reads
     | "getNoOPSession"
