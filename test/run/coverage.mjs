@@ -33,9 +33,7 @@ export async function coverage(args) {
   const raw = join(root, ".build", "coverage");
   rmSync(raw, { recursive: true, force: true });
   mkdirSync(raw, { recursive: true });
-  const flags = ["--enable-source-maps", "--test", "--test-concurrency=2"];
-  const reporter = ["--test-reporter=./test/run/reporter.mjs", "--test-reporter-destination=stdout"];
-  await run([...flags, ...reporter, ...testFiles()], raw);
+  await run(["test/run/group.mjs", "--at-once=2", ...testFiles()], raw);
   await run(["dist/test/sim/main.js", "--seeds", values.seeds, "--steps", "3000"], raw);
   return show(await coverageMap(raw));
 }

@@ -19,7 +19,9 @@ import { parseArgs, promisify } from "node:util";
 import { Failure, npmCommand, root } from "../../deploy/build/build.mjs";
 import { planOf } from "./suites.mjs";
 
-const SLOWEST = 10;
+const SLOWEST = 20;
+/** Ends a group that hangs in a run without `--minutes`. It is far longer than any machine needs. */
+const HANG_MS = 4 * 3_600_000;
 
 export async function runTests(verb, args) {
   const { words, budget, major, list } = optionsOf(verb, args);
@@ -67,30 +69,27 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, atOnce, hasLongVolume }, { node, budget, verb }) {
+async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { node, budget, verb }) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
   const summary = join(folder, `summary-${name}-${process.pid}.json`);
   rmSync(summary, { force: true });
-  const env = testEnvironment({
-    DRUMLINE_TEST_SUMMARY: summary,
-    DRUMLINE_TEST_FILES: `${files.length}`,
-    DRUMLINE_TEST_LONG: hasLongVolume ? "1" : "",
-  });
+  const env = testEnvironment({ DRUMLINE_TEST_SUMMARY: summary, DRUMLINE_TEST_LONG: hasLongVolume ? "1" : "" });
   // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
   if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
   // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
   if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
   const program = ["test/run/group.mjs", `--at-once=${atOnce}`];
-  const compiled = files.map((path) => `dist/${path.replace(/ts$/, "js")}`);
+  const compiled = processes.map((paths) => paths.map((path) => `dist/${path.replace(/ts$/, "js")}`).join(","));
   const startedMs = performance.now();
-  const { code, ended, signal } = await run(node, [...program, ...compiled], env, budget * 1000 - startedMs);
+  const limitMs = Math.min(budget * 1000 - startedMs, HANG_MS);
+  const { code, ended, signal } = await run(node, [...program, ...compiled], env, limitMs);
   const counts = existsSync(summary) ? JSON.parse(readFileSync(summary, "utf8")) : emptyCounts("the runner crashed");
   rmSync(summary, { force: true });
   if (ended) {
     counts.failed += 1;
-    counts.failures.push(overBudget(budget, counts));
+    counts.failures.push(overBudget(Math.min(budget, HANG_MS / 1000), counts));
   } else if (code !== 0 && counts.failed === 0) {
     Object.assign(counts, { failed: 1, failures: [`runner: exit code ${code}`] });
   }
@@ -128,10 +127,17 @@ function testEnvironment(extra) {
 
 function summarize(verb, results) {
   const sum = (key) => results.reduce((total, result) => total + result[key], 0);
-  const slowest = slowestOf(results.flatMap(({ files }) => files));
-  if (slowest.length > 1) print("== slowest files");
-  for (const { path, seconds } of slowest) print(`${seconds.toFixed(1).padStart(8)} s ${path}`);
-  print(`== ${verb}: ${(performance.now() / 1000).toFixed(0)} s`);
+  const files = results.flatMap((result) => result.files);
+  const column = (seconds) => `${seconds.toFixed(1).padStart(8)} s`;
+  if (files.length > 1) {
+    print("== slowest files: wall time, processor time");
+    for (const { path, seconds, cpuSeconds } of slowestOf(files))
+      print(`${column(seconds)}${column(cpuSeconds)} ${path}`);
+  }
+  const cpuSeconds = files.reduce((total, file) => total + file.cpuSeconds, 0);
+  print(
+    `== ${verb}: ${(performance.now() / 1000).toFixed(0)} s, processor time of the tests ${cpuSeconds.toFixed(0)} s`,
+  );
   for (const { name, passed, failed, skipped, seconds } of results) {
     print(`   ${name}: ${passed} passed, ${failed} failed, ${skipped} skipped (${seconds.toFixed(0)} s)`);
   }

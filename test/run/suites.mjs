@@ -143,6 +143,13 @@ const CLUSTERS = [
   "test/pack/pack.test.ts",
 ];
 
+/**
+ * The files of each of these folders share one process, unless words choose them or the volume is long. Loading and
+ * optimizing the same code for each file would take longer than most of their tests. Their code is pure, so one file
+ * cannot disturb another. They must declare their tests themselves, and no hooks such as `after` outside of a suite.
+ */
+const TOGETHER = ["master/db/", "master/detect/", "master/plan/", "nodehost/raft/"];
+
 /** The files of test:sim. */
 const SIMULATORS = [
   "test/hosts/new-objects.long.test.ts",
@@ -187,6 +194,7 @@ const NODE_DEPENDENT = [
 
 /** The longest files of their suites. They start first, so that no core waits for one of them at the end. */
 const FIRST = [
+  "master/plan/",
   "deploy/cli/admin/orders.test.ts",
   "deploy/cli/cli.test.ts",
   "nodehost/objects/run/crash-guard.test.ts",
@@ -243,7 +251,7 @@ const SUITES = {
 
 /**
  * The groups of files that a script runs. Groups run at the same time; each starts its files in order, `atOnce` at a
- * time. Words choose the files whose path contains one of them.
+ * time. `processes` has the files of each process. Words choose the files whose path contains one of them.
  */
 export function planOf(verb, words) {
   const { has, reaches = has, hasLongVolume = false, atOnce } = SUITES[verb];
@@ -261,7 +269,19 @@ export function planOf(verb, words) {
           { name: "clusters", files: files.filter((path) => isIn(CLUSTERS, path)), atOnce: 1 },
         ]
       : [{ name: verb.replace("test:", ""), files, atOnce }];
-  return groups.filter((group) => group.files.length > 0).map((group) => ({ ...group, hasLongVolume }));
+  const together = words.length === 0 && !hasLongVolume ? TOGETHER : [];
+  return groups
+    .filter((group) => group.files.length > 0)
+    .map((group) => ({ ...group, processes: processesOf(group.files, together), hasLongVolume }));
+}
+
+function processesOf(files, together) {
+  const processes = new Map();
+  for (const path of files) {
+    const key = together.find((folder) => path.startsWith(folder)) ?? path;
+    processes.set(key, [...(processes.get(key) ?? []), path]);
+  }
+  return [...processes.values()];
 }
 
 function isInGate(path) {
@@ -293,7 +313,7 @@ function isIn(list, path) {
 }
 
 function checkLists(paths) {
-  const entries = new Set([...QUICK, ...NOT_QUICK, ...GATE, ...CLUSTERS, ...SIMULATORS, ...NODE_DEPENDENT, ...FIRST]);
+  const entries = new Set([QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, FIRST].flat());
   const stale = [...entries].filter((entry) => !paths.some((path) => path.startsWith(entry)));
   if (stale.length > 0) throw new Failure(`no test file matches ${stale.join(", ")}; correct test/run/suites.mjs`);
 }

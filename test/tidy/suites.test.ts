@@ -7,7 +7,7 @@ import { MUTANTS } from "../mutants/bank.js";
 import { codeFiles, ROOT, read } from "./scan.js";
 
 interface Suites {
-  planOf(verb: string, words: readonly string[]): { files: string[]; hasLongVolume: boolean }[];
+  planOf(verb: string, words: readonly string[]): { files: string[]; processes: string[][]; hasLongVolume: boolean }[];
 }
 
 const { planOf }: Suites = await import(pathToFileURL(join(ROOT, "test/run/suites.mjs")).href);
@@ -17,7 +17,7 @@ function listOfCi(name: string): string[] {
 }
 
 const tests = codeFiles().filter((path) => /\.test\.\w+$/.test(path));
-const gate = listOfCi("GATE").flatMap((verb) => planOf(verb, []).flatMap(({ files }) => files));
+const gate = listOfCi("GATE").flatMap((verb) => planOf(verb, []).flatMap(({ processes }) => processes.flat()));
 const parts = listOfCi("PARTS").flatMap((part) => planOf(`test:${part}`, []));
 const manual = planOf("test:manual", []).flatMap(({ files }) => files);
 
