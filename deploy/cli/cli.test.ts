@@ -14,6 +14,7 @@ import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { Access } from "../../shared/access/index.js";
 import { startEmbeddedBroker } from "../../shared/bus/index.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { freePortTriples } from "./local/ports.js";
 import { askStatus } from "./process/find-shard-zero.js";
@@ -320,7 +321,7 @@ describe("drumline: a deployment of processes", () => {
     await connects(await start(t, dir, hostArgs("h")));
   });
 
-  it("is created, used and inspected from the command line", async (t) => {
+  longTest("is created, used and inspected from the command line", async (t) => {
     const dir = await tempDir();
     const bases = await freePortTriples(3);
     const broker = await start(t, dir, ["broker", "--port", "0"]);

@@ -6,6 +6,7 @@ import { runCli } from "../../deploy/cli/program/program.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
+import { longTest } from "../../test/kit/volume.js";
 import { eventually } from "../../test/kit/wait.js";
 
 test("all hosts are lost: one command brings the shards back from a backup, on new hosts", async (t) => {
@@ -60,7 +61,7 @@ test("all hosts are lost: one command brings the shards back from a backup, on n
   assert.equal(await d.get(1, "key"), "value 1");
 });
 
-test("everything is lost, masters and hosts: the deployment begins again from one backup", async (t) => {
+longTest("everything is lost, masters and hosts: the deployment begins again from one backup", async (t) => {
   const d = await Deployment.open(t, 3);
   await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", name: "orders" });
   await d.allHealthy();

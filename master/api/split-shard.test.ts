@@ -9,6 +9,7 @@ import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
+import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
@@ -93,40 +94,46 @@ for (const [storage, hosts, members] of [
   });
 }
 
-test("a keyspace grows to equal ranges under calls, is never merged, and keeps its bounds when it is made again", async (t) => {
-  const { masters, creation, addAll } = await open(t, 3, {});
-  const plan = await masters.changeKeyspace("main", { shards: 3 });
-  assert.match(plan.join("\n"), /grows from 1 to 3 shards/);
-  let rounds = 1;
-  let isGrown = false;
-  const grown = masters.waitForSplits("main", PATIENT).finally(() => {
-    isGrown = true;
-  });
-  while (!isGrown) assert.deepEqual(new Set(await addAll()), new Set([++rounds]));
-  assert.deepEqual(
-    (await grown).shards.map(({ firstSlot }) => firstSlot),
-    [0, 5_461, 10_923],
-  );
-  await assert.rejects(
-    masters.changeKeyspace("main", { shards: 2 }),
-    codeIs("DL_ERR_INVALID_ARGUMENT", /cannot be merged/),
-  );
-  assert.equal((await masters.createKeyspace("main", creation)).shards.length, 3, "the number at creation counts");
-  await assert.rejects(masters.createKeyspace("main", { ...creation, shards: 2 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
+longTest(
+  "a keyspace grows to equal ranges under calls, is never merged, and keeps its bounds when it is made again",
+  async (t) => {
+    const { masters, creation, addAll } = await open(t, 3, {});
+    const plan = await masters.changeKeyspace("main", { shards: 3 });
+    assert.match(plan.join("\n"), /grows from 1 to 3 shards/);
+    let rounds = 1;
+    let isGrown = false;
+    const grown = masters.waitForSplits("main", PATIENT).finally(() => {
+      isGrown = true;
+    });
+    while (!isGrown) assert.deepEqual(new Set(await addAll()), new Set([++rounds]));
+    assert.deepEqual(
+      (await grown).shards.map(({ firstSlot }) => firstSlot),
+      [0, 5_461, 10_923],
+    );
+    await assert.rejects(
+      masters.changeKeyspace("main", { shards: 2 }),
+      codeIs("DL_ERR_INVALID_ARGUMENT", /cannot be merged/),
+    );
+    assert.equal((await masters.createKeyspace("main", creation)).shards.length, 3, "the number at creation counts");
+    await assert.rejects(masters.createKeyspace("main", { ...creation, shards: 2 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
 
-  await masters.changeKeyspace("main", { shards: 4 });
-  const before = await masters.waitForSplits("main", PATIENT);
-  await masters.deleteKeyspace("main");
-  const existingShards = before.shards.map(({ shardId }) => shardId);
-  const again = (ids: number[]) => masters.createKeyspace("main", { app: "counters", existingShards: ids });
-  await assert.rejects(again(existingShards.toReversed()), codeIs("DL_ERR_INVALID_ARGUMENT", /unequal ranges/));
-  const after = await again(existingShards);
-  const bounds = ({ shards, retiredShards }: typeof after) => [shards.map(({ firstSlot }) => firstSlot), retiredShards];
-  assert.deepEqual(bounds(after), bounds(before));
-  assert.deepEqual(new Set(await addAll()), new Set([rounds + 1]));
-});
+    await masters.changeKeyspace("main", { shards: 4 });
+    const before = await masters.waitForSplits("main", PATIENT);
+    await masters.deleteKeyspace("main");
+    const existingShards = before.shards.map(({ shardId }) => shardId);
+    const again = (ids: number[]) => masters.createKeyspace("main", { app: "counters", existingShards: ids });
+    await assert.rejects(again(existingShards.toReversed()), codeIs("DL_ERR_INVALID_ARGUMENT", /unequal ranges/));
+    const after = await again(existingShards);
+    const bounds = ({ shards, retiredShards }: typeof after) => [
+      shards.map(({ firstSlot }) => firstSlot),
+      retiredShards,
+    ];
+    assert.deepEqual(bounds(after), bounds(before));
+    assert.deepEqual(new Set(await addAll()), new Set([rounds + 1]));
+  },
+);
 
-test("masters that are rebuilt from a backup learn the later splits from the shards", async (t) => {
+longTest("masters that are rebuilt from a backup learn the later splits from the shards", async (t) => {
   const { d, masters, addAll } = await open(t, 1, { voters: 1 });
   const { directory } = await d.call(MASTER_SERVICE.runBackup, { directory: d.pathOf("backups"), mastersOnly: true });
   await masters.changeKeyspace("main", { shards: 3 });

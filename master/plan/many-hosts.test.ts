@@ -1,11 +1,12 @@
 /** Tests placement with hundreds of hosts, of which only a random sample is checked if it contains an ideal one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { longTest } from "../../test/kit/volume.js";
 import { World } from "../../test/planner/planner-world.js";
 
 const HOSTS = 300;
 
-test("new shards are spread evenly; the only host that can take one is found", () => {
+longTest("new shards are spread evenly; the only host that can take one is found", () => {
   const world = World.ready(HOSTS);
   world.host(200).apps = ["rare"];
   world.run(2_000);

@@ -7,7 +7,7 @@ import { findIn } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { seedsOf, volume } from "../../test/kit/volume.js";
+import { longTest, seedsOf, volume } from "../../test/kit/volume.js";
 import { eventually } from "../../test/kit/wait.js";
 import { type Collection, collection, defineObject, type ObjectStorage } from "../objects.js";
 import { TestObjects } from "../testkit/test-objects.js";
@@ -25,7 +25,7 @@ function subjectOf(objects: TestObjects): Subject {
 }
 
 test("commands that share an outcome agree with the model, also after an export and an import", async () => {
-  for (const seed of seedsOf(3, 100)) {
+  for (const seed of seedsOf(2, 100)) {
     const model = new DataModel(seed);
     let objects = new TestObjects([Box]);
     for (let round = 1; round <= 90; round++) {
@@ -42,7 +42,7 @@ test("commands that share an outcome agree with the model, also after an export 
   }
 });
 
-for (const storage of ["memory", "disk"] as const) {
+for (const storage of volume<("memory" | "disk")[]>(["disk"], ["memory", "disk"])) {
   test(`three hosts agree with the model through restarts, snapshots, new leaders and an upgrade (${storage})`, (t) =>
     withFaults(t, storage));
 }
@@ -93,7 +93,7 @@ function hasReleased(machines: readonly ShardMachine[], model: DataModel): boole
 }
 
 test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {
-  for (const seed of seedsOf(4, 100)) {
+  for (const seed of seedsOf(2, 100)) {
     const model = new DataModel(seed);
     const releases = [model.release];
     // It begins at feature level 3.
@@ -133,7 +133,7 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
   }
 });
 
-test("three hosts on disk agree with the model through rolling releases and rollbacks", async (t) => {
+longTest("three hosts on disk agree with the model through rolling releases and rollbacks", async (t) => {
   const objects = await ObjectHosts.open(t, Box, "disk");
   const model = new DataModel(2);
   const releases = [model.release];
@@ -158,7 +158,7 @@ test("three hosts on disk agree with the model through rolling releases and roll
   assert.ok(refusals > 0, "the rollback has met changed objects");
 });
 
-test("follow has no gap and no repeat while each host in turn is restarted", async (t) => {
+longTest("follow has no gap and no repeat while each host in turn is restarted", async (t) => {
   const Room = defineObject("room", {
     initial: () => ({}),
     collections: { lines: collection<number>({ follow: true }) },

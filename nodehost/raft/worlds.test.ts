@@ -9,7 +9,7 @@ import { explore } from "../../test/worlds/world.js";
 import { WORLDS } from "../../test/worlds/worlds.js";
 
 /** Quick runs skip clusters with more states, because these take most of the time. */
-const STATES_MAX = volume(600, Number.POSITIVE_INFINITY);
+const STATES_MAX = volume(400, Number.POSITIVE_INFINITY);
 
 for (const { name, bounds, statesMin, quick } of WORLDS) {
   if (!quick || statesMin > STATES_MAX) continue;

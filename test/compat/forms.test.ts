@@ -7,8 +7,9 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
+import { volume } from "../kit/volume.js";
 import { formsBelow } from "./forms.js";
-import { readRecording, recordings, unpack } from "./pack.js";
+import { newestRecording, readRecording, recordings, unpack } from "./pack.js";
 
 const OF_01 = {
   backup: [
@@ -126,7 +127,7 @@ const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>
   "5b8cd093": OF_05,
 };
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   test(`${release}: the recording has every stored form`, async () => {
     const top = await tempDir();
     unpack(release, top);

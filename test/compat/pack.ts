@@ -5,6 +5,7 @@ import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { ROOT } from "../tidy/scan.js";
+import { PEERS } from "./old-build.js";
 import type { Recording } from "./recording.js";
 
 const DESCRIPTION = "recording.json.gz";
@@ -24,6 +25,14 @@ export function releases(): string[] {
 /** Names of the releases that have recorded data. A release that adds no stored form has none. */
 export function recordings(): string[] {
   return releases().filter((release) => existsSync(join(recordingFolder(release), DESCRIPTION)));
+}
+
+/** The last release that has recorded data. The gate opens only this recording, and the full run all. */
+export function newestRecording(): string {
+  const recorded = recordings();
+  const newest = PEERS.findLast(({ release }) => recorded.includes(release));
+  if (newest === undefined) throw new Error("no release of the upgrade window has a recording");
+  return newest.release;
 }
 
 export function packDirectory(top: string, { name, folder }: { readonly name: string; readonly folder: string }): void {

@@ -7,11 +7,12 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect, decodeValue, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
+import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { Build } from "./build.js";
 import { DIARY, type Diary, type DiaryVersion } from "./diary-app.js";
-import { readRecording, recordings } from "./pack.js";
+import { newestRecording, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import { dayOf, diariesOf } from "./record-diary.js";
 import type { RecordedDiary } from "./recording.js";
@@ -68,7 +69,7 @@ async function checkWorkEnds(drumline: ObjectClient, { effectIds, replaced }: Re
   assert.deepEqual(await drumline.object<Diary>(DIARY, replaced.key).events(), []);
 }
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   const { diaries } = readRecording(release);
   if (diaries === undefined) continue;
 

@@ -19,12 +19,13 @@ import {
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { all } from "../kit/data-model.js";
+import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
 import { Build } from "./build.js";
 import { oldBuild, PEERS } from "./old-build.js";
-import { readRecording, recordings } from "./pack.js";
+import { newestRecording, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
 import { asExportedBy, DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
@@ -94,7 +95,7 @@ async function start(reopened: Reopened, top: string, keyspace: string) {
   return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...PATIENT })) };
 }
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   const recorded = readRecording(release).objects;
   if (recorded === undefined) continue;
   const { keyspace, shardIds, payer, waiting, failing } = recorded;

@@ -7,11 +7,12 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect, decodeValue, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
+import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { Build } from "./build.js";
 import { OFFICE, type Office } from "./office-app.js";
-import { readRecording, recordings } from "./pack.js";
+import { newestRecording, readRecording, recordings } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
 import { asExportedBy, DIRECTORIES, open } from "./reopened.js";
@@ -64,7 +65,7 @@ async function checkWorkEnds(drumline: ObjectClient, { desks }: RecordedOffices)
   assert.deepEqual(highest, { key: "imported-1", value: 102 });
 }
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   const { offices } = readRecording(release);
   if (offices === undefined) continue;
 

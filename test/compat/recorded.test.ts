@@ -16,6 +16,7 @@ import { portAbove } from "../../shared/codec/host-port.js";
 import { isOpError } from "../../shared/errors.js";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { tempDir } from "../kit/temp.js";
+import { volume } from "../kit/volume.js";
 import { eventually, insist } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
 import { BANK } from "./bank-app.js";
@@ -23,7 +24,7 @@ import { Build } from "./build.js";
 import { DIARY } from "./diary-app.js";
 import { blocksOf } from "./forms.js";
 import { OFFICE } from "./office-app.js";
-import { readRecording, recordings, unpack } from "./pack.js";
+import { newestRecording, readRecording, recordings, unpack } from "./pack.js";
 import { HOSTS, MASTERS, NEEDS_PLACES, RESTORED } from "./places.js";
 import type { RecordedAnswers, RecordedHost, RecordedShard, Recording } from "./recording.js";
 import { DIRECTORIES, importAll, open } from "./reopened.js";
@@ -129,7 +130,7 @@ async function checkAnswers(top: string, masters: readonly Master[], recorded: R
   assert.deepEqual(lasting({ ...answers, events }), lasting(recorded));
 }
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   test(`${release}: the deployment opens completely, and continues`, NEEDS_PLACES, async (t) => {
     const { recording, top, reopened } = await open(t, release, DIRECTORIES);
     const opened = recording.hosts.map(async (recorded) => {
@@ -188,7 +189,7 @@ function stateBytes(view: MasterView): Uint8Array {
   return Buffer.concat([...encodeSnapshot(view)]);
 }
 
-for (const release of recordings()) {
+for (const release of volume([newestRecording()], recordings())) {
   test(`${release}: exports and the backup are imported with all their data`, NEEDS_PLACES, async (t) => {
     const { recording, top, reopened } = await open(t, release, ["backup", "exports"]);
     const ofShards = recording.exports.filter(({ shardId }) => shardId !== 0);

@@ -1,8 +1,9 @@
 /** Runs `promtool` of Prometheus, from the PATH, on the alert rules of deploy/monitoring. */
 import { spawnSync } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { parse } from "yaml";
 import { tempDir } from "./temp.js";
 
 export const ALERT_RULES = fileURLToPath(new URL("../../../deploy/monitoring/alerts.yml", import.meta.url));
@@ -38,7 +39,19 @@ export async function checkAlerts(
     input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),
     promql_expr_test: [{ expr, eval_time: at, exp_samples: firing.map((labels) => ({ labels, value: 1 })) }],
   }));
-  const file = join(await tempDir(), "alerts.json");
-  writeFileSync(file, JSON.stringify({ rule_files: [ALERT_RULES], evaluation_interval: interval, tests }));
+  const directory = await tempDir();
+  const [file, rules] = [join(directory, "alerts.json"), join(directory, "rules.json")];
+  writeFileSync(rules, JSON.stringify({ groups: groupsWith(names) }));
+  writeFileSync(file, JSON.stringify({ rule_files: [rules], evaluation_interval: interval, tests }));
   promtool(["test", "rules", file]);
+}
+
+/** Leaves out the other alerts, because promtool evaluates every rule at every step of every case. */
+function groupsWith(names: string): object[] {
+  const { groups }: { groups: { rules: { alert?: string }[] }[] } = parse(readFileSync(ALERT_RULES, "utf8"));
+  const chosen = new RegExp(`^(?:${names})$`);
+  return groups.map((group) => ({
+    ...group,
+    rules: group.rules.filter(({ alert }) => alert === undefined || chosen.test(alert)),
+  }));
 }

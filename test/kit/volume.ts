@@ -2,6 +2,7 @@
  * Chooses the amount of work of a test, and its seeds. The gate has the quick volume and always the same seeds. The full
  * run gives every file that imports this one the long volume, and new seeds.
  */
+import { type TestContext, test } from "node:test";
 
 /** `.ci/run full` draws it, and prints it. The test runner has checked it. */
 export const FIRST_SEED = Number(process.env["DRUMLINE_TEST_SEED"] ?? 1);
@@ -16,6 +17,14 @@ export function seedsOf(quick: number, long: number): number[] {
 
 export function volume<T>(quick: T, long: T): T {
   return process.env["DRUMLINE_TEST_LONG"] === "1" ? long : quick;
+}
+
+/**
+ * A slow case of a file whose other cases cover the same code in the gate. It exists only with the long volume. A case
+ * that a planted bug needs must be a plain `test`.
+ */
+export function longTest(name: string, run: (t: TestContext) => void | Promise<void>): void {
+  if (volume(false, true)) void test(name, run);
 }
 
 /** For exhaustive tests: selects every n-th case with the quick volume, and all cases with the long one. */

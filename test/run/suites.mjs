@@ -6,6 +6,7 @@
  *   test:more       the other unit tests, and the files of `GATE`
  *
  * The full run adds these parts:
+ *   test:more       again, with the machine's Node; the gate runs it with Node 24
  *   test:scenarios  the other files below test/ that have no suffix
  *   test:sim        the simulators, with their long volume
  *   test:volume     the other files without a suffix that have a long volume or take the seed of the run
@@ -218,7 +219,7 @@ const FIRST = [
   "test/neighbours/",
   "test/pack/",
   "test/sim/sim.test.ts",
-  "test/system-sim/smoke-",
+  "test/system-sim/",
 ];
 
 const SUFFIXES = ["long", "root", "registry", "manual"];

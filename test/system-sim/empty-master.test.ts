@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Master } from "../../master/loop/index.js";
-import { seedsOf } from "../kit/volume.js";
+import { longTest, seedsOf, volume } from "../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
@@ -100,7 +100,7 @@ const STEPS: Readonly<Record<string, (run: Scenario, number: number) => boolean>
   added: (run, number) => run.roleAt(number) === "4:nonVoting",
 };
 
-for (const [step, isReached] of Object.entries(STEPS)) {
+for (const [step, isReached] of Object.entries(STEPS).slice(volume(-1, 0))) {
   test(`the leader crashes when the replacement is ${step}, and the next one finishes it`, async () => {
     const run = await Scenario.begun();
     const number = run.loseLeader();
@@ -139,7 +139,7 @@ test("a spare takes the place if the new master never starts", async () => {
   await run.calm();
 });
 
-test("it is replaced among other faults", async () => {
+longTest("it is replaced among other faults", async () => {
   for (const seed of seedsOf(2, 12)) {
     const run = await Scenario.begun({ faults: drawOptions(seed).faults }, seed);
     const number = run.loseLeader();

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { shardDetails, stallLines } from "../../master/views/shard-views.js";
 import { noOpSession } from "../../nodehost/index.js";
 import { kvPut } from "../hosts/sim-cluster.js";
+import { longTest } from "../kit/volume.js";
 import { textOf } from "./ledger.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun, systemRun } from "./seeded-run.js";
@@ -141,7 +142,7 @@ test("with one voter stalled and one dead, both are replaced", async () => {
   assertSafe();
 });
 
-test("seeded systems with sick hosts keep all invariants", async () => {
+longTest("seeded systems with sick hosts keep all invariants", async () => {
   // Not every seed draws that fault, and which ones do changes with every operation that a host adds.
   for (let seed = 1, sickRuns = 0; sickRuns < 2; seed++) {
     assert.ok(seed <= 10, "the seeds make no host sick");

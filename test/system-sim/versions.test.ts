@@ -285,7 +285,7 @@ test("an old host that is connected when the level rises gets no further entry, 
 });
 
 test("whatever the order of upgrades, returns and crashes: no host is at the new level while an old member runs", async () => {
-  for (const seed of seedsOf(2, 30)) {
+  for (const seed of seedsOf(1, 30)) {
     const deployment = await Deployment.begin(["0.4", "0.4", "0.4"], seed);
     const { world } = deployment.cluster;
     /** The version that is installed on each machine, also while its host is down. */

@@ -35,7 +35,7 @@ async function start(t: TestContext, processes: readonly string[]) {
 
 test("a file that hangs does not hide the failure of a later one", async (t) => {
   const { output, counts } = await start(t, ["hangs.mjs", "fails.mjs"]);
-  await eventually("the second file has ended", () => output().includes("done 1/2 fails.mjs"));
+  await eventually("the second file has ended", () => output().match(/done 1\/2 fails/) ?? undefined);
   assert.match(output(), /^FAIL fails\.mjs: wrong\n +Error: expected\n.*a clue/ms);
   assert.deepEqual([counts().failed, counts().running], [1, ["hangs.mjs"]]);
 });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/kit/fast-check.js";
+import { longTest } from "../../../test/kit/volume.js";
 import type { SnapshotSink } from "../../rsm/index.js";
 import { checkStateMachine } from "../../testkit/machine-kit.js";
 import { KvMachine, kvApp } from "./kv.js";
@@ -278,7 +279,7 @@ test("a truncated, extended or altered snapshot is refused", async () => {
   }
 });
 
-test("200,000 keys: slices are bounded, updates continue, and only changed pairs are kept aside", async () => {
+longTest("200,000 keys: slices are bounded, updates continue, and only changed pairs are kept aside", async () => {
   const kv = new Client();
   const entries = [];
   for (let i = 0; i < 200_000; i++) {

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { longTest } from "../../../test/kit/volume.js";
 
 const MIB = 1024 * 1024;
 const LARGE = new Uint8Array(60_000);
@@ -75,16 +76,19 @@ test("messages that keep failing close their own object only, and all run once i
   assert.ok(await reaches("1", "2bad"));
 });
 
-test("a type whose objects each fail a little is closed as a whole, until an operator drops the messages", async () => {
-  const { shards, flood, reaches } = open();
-  const [sent, refusal] = await flood("1", (n) => [`2bad${n}`]);
-  assert.match(refusal, /too many messages for objects of type node have failed/);
-  assert.ok(await reaches("1", "3"));
-  const dropped = await shards.operate(2, "amend", { action: "drop", type: "node", dryRun: false });
-  assert.deepEqual([dropped.tasks, shards.machine(2).tasks.parkedBytes], [sent, 0]);
-  await shards.world.run(1_000);
-  assert.ok(await reaches("1", "2healthy"));
-});
+longTest(
+  "a type whose objects each fail a little is closed as a whole, until an operator drops the messages",
+  async () => {
+    const { shards, flood, reaches } = open();
+    const [sent, refusal] = await flood("1", (n) => [`2bad${n}`]);
+    assert.match(refusal, /too many messages for objects of type node have failed/);
+    assert.ok(await reaches("1", "3"));
+    const dropped = await shards.operate(2, "amend", { action: "drop", type: "node", dryRun: false });
+    assert.deepEqual([dropped.tasks, shards.machine(2).tasks.parkedBytes], [sent, 0]);
+    await shards.world.run(1_000);
+    assert.ok(await reaches("1", "2healthy"));
+  },
+);
 
 test("a shard that is away refuses only the callers that send to it, and status says why", async () => {
   const { shards, read, flood, reaches } = open();
@@ -117,7 +121,7 @@ test("a relay without room waits: nothing fails, nothing overtakes, and its neig
   assert.deepEqual(await read("3"), { count: sent, inOrder: true });
 });
 
-test("a message that sends itself twice stops at a bound, and the rest of its shard goes on", async () => {
+longTest("a message that sends itself twice stops at a bound, and the rest of its shard goes on", async () => {
   const { shards, reaches } = open();
   await shards.call("1bomb", "double", [LARGE]);
   await shards.world.run(20_000);

@@ -7,6 +7,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { runProgram } from "../../../test/kit/child.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
+import { longTest, volume } from "../../../test/kit/volume.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { CrashMarker, type CrashRecord } from "./crash-marker.js";
 
@@ -25,7 +26,7 @@ test("a command that never returns ends its host and is named", async () => {
 /** The most processes that each kind may end. An ending after the task has returned may first name the wrong task. */
 const ENDS = { hang: 1, exit: 2, exhaust: 2, reject: 3, hangLater: 3 };
 
-for (const [how, most] of Object.entries(ENDS)) {
+for (const [how, most] of Object.entries(volume<Record<string, number>>({ exit: ENDS.exit }, ENDS))) {
   test(`a message that ends its host (${how}) is stopped after ${most} processes, and the others run`, async () => {
     const directory = join(await tempDir(), "host");
     let ended = await run(directory, "post", how);
@@ -87,7 +88,7 @@ async function open() {
   return { Log, shards, restart, endDuring, done };
 }
 
-test("a message that was running when its host was killed once keeps its place", async () => {
+longTest("a message that was running when its host was killed once keeps its place", async () => {
   const { shards, endDuring, done } = await open();
   await shards.call("a", "post", [["1", "2", "3"]]);
   await endDuring("2", false);
@@ -98,29 +99,32 @@ test("a message that was running when its host was killed once keeps its place",
   assert.deepEqual([await done("a"), shards.machine().tasks.suspects.size], [["1", "2", "3"], 0]);
 });
 
-test("a stopped message stays stopped on every host, until its code changes or an operator retries it", async () => {
-  const { Log, shards, restart, endDuring, done } = await open();
-  for (const key of ["a", "b"]) {
-    await shards.call(key, "post", [["1", "2"]]);
-    await endDuring("1", true);
-    assert.deepEqual(await done(key), ["2"]);
-  }
-  await restart();
-  await shards.world.run(8_000_000);
-  const { failing } = await shards.operate(1, "status", undefined);
-  assert.deepEqual(
-    failing.map(({ key, isStopped }) => `${key} ${isStopped}`),
-    ["a true", "b true"],
-  );
-  await shards.operate(1, "amend", { action: "retry", key: "a", dryRun: false });
-  assert.deepEqual([await done("a"), await done("b")], [["2", "1"], ["2"]]);
-  const work = ({ state }: { state: { done: string[] } }): number => state.done.push("corrected");
-  shards.definitions = [{ ...Log, commands: { ...Log.commands, work } }];
-  await restart();
-  assert.deepEqual(await done("b"), ["2", "corrected"]);
-});
+longTest(
+  "a stopped message stays stopped on every host, until its code changes or an operator retries it",
+  async () => {
+    const { Log, shards, restart, endDuring, done } = await open();
+    for (const key of ["a", "b"]) {
+      await shards.call(key, "post", [["1", "2"]]);
+      await endDuring("1", true);
+      assert.deepEqual(await done(key), ["2"]);
+    }
+    await restart();
+    await shards.world.run(8_000_000);
+    const { failing } = await shards.operate(1, "status", undefined);
+    assert.deepEqual(
+      failing.map(({ key, isStopped }) => `${key} ${isStopped}`),
+      ["a true", "b true"],
+    );
+    await shards.operate(1, "amend", { action: "retry", key: "a", dryRun: false });
+    assert.deepEqual([await done("a"), await done("b")], [["2", "1"], ["2"]]);
+    const work = ({ state }: { state: { done: string[] } }): number => state.done.push("corrected");
+    shards.definitions = [{ ...Log, commands: { ...Log.commands, work } }];
+    await restart();
+    assert.deepEqual(await done("b"), ["2", "corrected"]);
+  },
+);
 
-test("after five objects have ended hosts in one method, it runs for no other until they are dropped", async () => {
+longTest("after five objects have ended hosts in one method, it runs for no other until they are dropped", async () => {
   const { shards, endDuring, done } = await open();
   for (const key of ["a", "b", "c", "d", "e"]) {
     await shards.call(key, "post", [["bad"]]);

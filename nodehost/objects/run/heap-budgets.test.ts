@@ -7,6 +7,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { MEMORY_USE } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { longTest } from "../../../test/kit/volume.js";
 import { readTaskError } from "./failures.js";
 import { HeapBudgets, heapBytesOf } from "./heap-budgets.js";
 
@@ -86,14 +87,14 @@ test("effects that fill the host are refused by object, then by name, and other 
   await shards.call("5", "begin", ["hang", 1]);
 });
 
-test("a heap of 256 MiB of which 80 are in use holds 100,000 effects", async () => {
+longTest("a heap of 256 MiB of which 80 are in use holds 100,000 effects", async () => {
   const { heap, begin } = open(256 * MIB);
   heap.collected(80 * MIB);
   for (let n = 0; n < 100; n++) await begin("1", "hang", 1000);
   await begin("1-innocent", "other", 1000);
 });
 
-test("effects that fill the host and then fail keep short errors, and others keep theirs whole", async (t) => {
+longTest("effects that fill the host and then fail keep short errors, and others keep theirs whole", async (t) => {
   const { shards, used, flood, begin } = open(12 * MIB);
   assert.match(await flood((n) => begin(`1-${n}`, "late", 200)), /this name .* heap/);
   await shards.call("1-innocent", "begin", ["fail", 1]);
@@ -137,7 +138,7 @@ test("decoded objects do not shrink the budget, and a cache that shards share co
   assert.ok(used("effects") > 7 * MIB && used("effects") < 9 * MIB, `${used("effects")}`);
 });
 
-test("undelivered messages, failed messages and stored answers are refused within the heap", async () => {
+longTest("undelivered messages, failed messages and stored answers are refused within the heap", async () => {
   const { shards, used, flood, keyed } = open(16 * MIB);
   shards.away.add(9);
   assert.match(await flood((n) => shards.call(`${1 + (n % 4)}`, "post", ["9", 100])), /wait for delivery/);
@@ -151,7 +152,7 @@ test("undelivered messages, failed messages and stored answers are refused withi
     assert.ok(used(kind) > 2 * MIB && used(kind) < 6 * MIB, `${kind}: ${used(kind)}`);
 });
 
-test("a budget counts what its items take of the real heap", async (t) => {
+longTest("a budget counts what its items take of the real heap", async (t) => {
   const ITEMS = 4_000;
   const fills: Record<string, (host: ReturnType<typeof open>, n: number) => Promise<unknown>> = {
     effects: ({ shards }, n) => shards.send(`1-${n}`, "begin", ["fail", 1]),

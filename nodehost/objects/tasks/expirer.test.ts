@@ -10,6 +10,7 @@ import { returnedBy } from "../../../shared/objects/handle.js";
 import type { CallBatch } from "../../../shared/objects/port.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { longTest, volume } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { fireNamedEntry } from "../state/expiry.js";
@@ -111,7 +112,7 @@ function shardsOf(run?: (context: EffectContext, what: string) => unknown, optio
   return { shards, log, sleep, down, exists, timerCount, backlog };
 }
 
-for (const level of [3, 4]) {
+for (const level of volume([4], [3, 4])) {
   test(`at level ${level}, an overdue expiry waits for the effects of earlier timers and of the alarm`, async () => {
     const { shards, log, down } = shardsOf();
     shards.level = level;
@@ -292,23 +293,26 @@ test("an overdue timer that moves the expiry keeps the object, with its later ti
   assert.deepEqual(log, ["a: mail done"]);
 });
 
-test("an object goes ahead of a backlog with up to the limit of timers, and with more it waits for its turn", async () => {
-  for (const extra of [0, 1]) {
-    const { shards, log, down, timerCount, backlog } = shardsOf();
-    const most = LIMITS.objectHurriedTimersMax;
-    await backlog();
-    await shards.call("a", "begin", extra === 0 ? [] : ["tick"]);
-    for (let i = 0; i < most; i += 1_000) await shards.call("a", "timers", [i, 3 * HOUR]);
-    await shards.call("a", "timer", [HOUR, "note"]);
-    await down();
-    assert.equal(await shards.call("a", "user"), "");
-    const left = shards.machine().find("trial", "backlog")?.refs?.incarnation ?? 0;
-    const isFirst = [...shards.machine().data.timers.of(left, 1)].length > 0;
-    assert.deepEqual([isFirst, log], [extra === 0, ['undefined for "alice"']], `${timerCount()} timers are left`);
-  }
-});
+longTest(
+  "an object goes ahead of a backlog with up to the limit of timers, and with more it waits for its turn",
+  async () => {
+    for (const extra of [0, 1]) {
+      const { shards, log, down, timerCount, backlog } = shardsOf();
+      const most = LIMITS.objectHurriedTimersMax;
+      await backlog();
+      await shards.call("a", "begin", extra === 0 ? [] : ["tick"]);
+      for (let i = 0; i < most; i += 1_000) await shards.call("a", "timers", [i, 3 * HOUR]);
+      await shards.call("a", "timer", [HOUR, "note"]);
+      await down();
+      assert.equal(await shards.call("a", "user"), "");
+      const left = shards.machine().find("trial", "backlog")?.refs?.incarnation ?? 0;
+      const isFirst = [...shards.machine().data.timers.of(left, 1)].length > 0;
+      assert.deepEqual([isFirst, log], [extra === 0, ['undefined for "alice"']], `${timerCount()} timers are left`);
+    }
+  },
+);
 
-test("results and messages take turns with a backlog of timers, and messages keep their order", async () => {
+longTest("results and messages take turns with a backlog of timers, and messages keep their order", async () => {
   const { shards, log, down, timerCount } = shardsOf(() => {});
   for (let i = 0; i < 10_000; i += 1_000) await shards.call("backlog", "timers", [i, HOUR]);
   await down();

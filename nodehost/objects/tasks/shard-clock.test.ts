@@ -76,7 +76,7 @@ test("a host that was briefly ahead does not move its shard", async () => {
 });
 
 test("through crashes and changes of the leader the time advances, and never goes back", async () => {
-  for (const seed of seedsOf(2, 20)) {
+  for (const seed of seedsOf(1, 20)) {
     const { objects, world, ask, startMs } = await openAhead(seed);
     const beganMs = world.nowMs;
     const isRunning = (): boolean => world.nowMs < beganMs + 15_000;

@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
+import { isChosen } from "../../../test/kit/volume.js";
 import { RaftLog } from "./raft-log.js";
 
 const LENGTH = 4;
@@ -129,7 +130,7 @@ function check(c: Case): void {
 test("P10, P27: every append to every small log, in every state of the disk, compared with a plain array", () => {
   let count = 0;
   for (const c of cases()) {
-    check(c);
+    if (isChosen(count, 7)) check(c);
     count += 1;
   }
   assert.equal(count, 89_148);
