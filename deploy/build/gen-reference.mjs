@@ -195,6 +195,9 @@ Every process has them in the format of Prometheus on its third port, at \`/metr
 (\`nodejs_…\`, \`process_…\`). In a program, \`writeHealthMetrics()\` of a host returns them. Durations are in seconds;
 the same ones in milliseconds (\`…_ms\`) serve older dashboards.
 
+The gauges \`nodejs_eventloop_lag_…\` say how late a timer was that fires every 100 ms. An idle process shows about 0. A
+block of the event loop that is shorter than 100 ms may be missed, and a longer one may seem up to 100 ms shorter.
+
 ## Hosts
 
 ${table(head, rows(ofHosts))}

@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { request } from "node:http";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { register } from "prom-client";
+import { eventually } from "../../test/kit/wait.js";
 import { startHttpServer } from "./http-server.js";
 import { ProcessMetrics } from "./process-metrics.js";
 
@@ -59,4 +61,18 @@ test("/metrics has the metrics of Node and of Drumline, and the global registry 
   assert.match(text, /^# HELP drumline_a_ms A\n# TYPE drumline_a_ms gauge\ndrumline_a_ms 250$/m);
   assert.match(text, /^drumline_a_seconds 0\.25$/m);
   assert.equal(await register.metrics(), "\n");
+});
+
+test("the lag of the event loop shows a blocked loop, and does not include the interval of its samples", async () => {
+  const registry = new ProcessMetrics();
+  const lagAfter = async (figure: string, blockedMs: number): Promise<number> => {
+    await registry.scrape();
+    await setTimeout(250);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockedMs);
+    await setTimeout(250);
+    return Number(new RegExp(`^nodejs_eventloop_lag_${figure}_seconds (.*)$`, "m").exec(await registry.scrape())?.[1]);
+  };
+  assert.ok((await lagAfter("max", 400)) >= 0.29);
+  // A busy machine delays samples too.
+  await eventually("a sample is on time", async () => (await lagAfter("min", 0)) < 0.05 || undefined);
 });

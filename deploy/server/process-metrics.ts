@@ -1,6 +1,10 @@
 /** The metrics of a server process. prom-client only measures Node itself: heap, event loop, processor time. */
-import { collectDefaultMetrics, Registry } from "prom-client";
+import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { TextMetrics } from "../../shared/env/text-metrics.js";
+
+/** The interval of the timer that samples the event loop. The default of 10 ms nearly doubles the cost of an idle host. */
+const SAMPLE_MS = 100;
+const LAG_FIGURES = ["min", "max", "mean", "p50", "p90", "p99"];
 
 export class ProcessMetrics extends TextMetrics {
   /** Not the global registry of prom-client, which belongs to the application. */
@@ -8,11 +12,32 @@ export class ProcessMetrics extends TextMetrics {
 
   constructor() {
     super();
-    collectDefaultMetrics({ register: this.#ofNode });
+    collectDefaultMetrics({ register: this.#ofNode, eventLoopMonitoringPrecision: SAMPLE_MS });
+    for (const figure of LAG_FIGURES) subtractInterval(this.#ofNode, figure);
   }
 
   /** The body of `/metrics`. */
   async scrape(): Promise<string> {
     return `${await this.#ofNode.metrics()}${this.render()}`;
   }
+}
+
+/**
+ * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This replaces the gauge
+ * by one that shows how late the samples were. It is registered after the gauge whose collection sets the original.
+ */
+function subtractInterval(registry: Registry, figure: string): void {
+  const name = `nodejs_eventloop_lag_${figure}_seconds`;
+  const original = registry.getSingleMetric(name);
+  if (original === undefined) return;
+  registry.removeSingleMetric(name);
+  new Gauge({
+    name,
+    help: `Delay of the event loop since the last scrape (${figure}), sampled every ${SAMPLE_MS} ms.`,
+    registers: [registry],
+    async collect() {
+      const [sample] = (await original.get()).values;
+      this.set(Math.max(0, (sample?.value ?? 0) - SAMPLE_MS / 1_000));
+    },
+  });
 }
