@@ -36,7 +36,6 @@ export interface EmbeddedBrokerOptions {
   readonly maxPayload?: number;
   /** Bytes that may wait for one client. Above it the client is disconnected. Default 64 MiB. */
   readonly maxPending?: number;
-  readonly maxControlLine?: number;
   readonly maxConnections?: number;
   /** Maximum number of subscriptions per client. */
   readonly maxSubscriptions?: number;
@@ -114,7 +113,7 @@ class Broker implements EmbeddedBroker, SessionOwner {
     this.#maxConnections = options.maxConnections ?? 4096;
     this.authRequired = options.user !== undefined || options.token !== undefined;
     this.limits = {
-      controlLineBytesMax: options.maxControlLine ?? 4096,
+      controlLineBytesMax: 4096,
       payloadBytesMax: options.maxPayload ?? 1024 * 1024,
       pendingBytesMax: options.maxPending ?? 64 * 1024 * 1024,
       subscriptionsMax: options.maxSubscriptions ?? 65_536,
