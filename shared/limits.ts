@@ -13,8 +13,9 @@ export const LIMITS = {
   /** Unacknowledged bytes per follower in state Replicate. */
   inflightBytesMax: 8 * 1024 * 1024,
   inflightMessagesMax: 256,
-  /** Proposals of one replica that are queued and not appended yet. */
+  /** Not enforced. `proposalQueueBytesMax` and the number of open proposals bound the queue. */
   proposalQueueEntriesMax: 32_768,
+  /** Bytes of the proposals of one replica that are queued and not appended yet. */
   proposalQueueBytesMax: 64 * 1024 * 1024,
   /** Proposals of one replica that are appended or forwarded, and not answered yet. */
   pendingRequestsMax: 262_144,
