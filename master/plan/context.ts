@@ -238,11 +238,10 @@ export class PlanContext {
 
   /**
    * True while the host's process is so new that its code is not optimised yet. It leads only if no other host can, and
-   * warms up as a follower. Hosts of version 0.1 report no uptime and count as warm.
+   * warms up as a follower.
    */
   isCold(hostId: HostId): boolean {
-    const uptimeMs = this.view.image.report(hostId)?.uptimeMs ?? 0;
-    return uptimeMs > 0 && uptimeMs < this.view.config.coldMs;
+    return (this.view.image.report(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
   }
 
   /** The current loads of the hosts whose disk or heap is full. */

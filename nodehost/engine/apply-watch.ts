@@ -9,7 +9,7 @@ import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "
 import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { Damage } from "../rsm/index.js";
-import { type Hello, WIRE_VERSION_APPLY_QUERY } from "../transport/port.js";
+import type { Hello } from "../transport/port.js";
 import { DamageCase } from "./applying/damage-case.js";
 import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
 import type { Replica, TurnPorts } from "./replica.js";
@@ -168,17 +168,13 @@ export class ApplyWatch {
     this.#ports.handovers.begin(replica, { lasts, successors, stepsDown: kind !== "slow" });
   }
 
-  /** Hosts before 0.4 would close the connection on an unknown message, so they are not asked. */
   #ask(replica: Replica): void {
     const { transport } = this.#ports;
     for (const [to, target] of replica.raft.membership.voters) {
       if (to === replica.replicaId) continue;
-      const peer = transport.peerAt?.(target);
       // Followers may have no connection with each other yet.
-      if (peer === undefined) transport.beat(target);
-      else if (peer.wireVersionMax >= WIRE_VERSION_APPLY_QUERY) {
-        transport.send(target, { ...header(replica, to), type: HostMessageType.ApplyQuery });
-      }
+      if (transport.peerAt?.(target) === undefined) transport.beat(target);
+      else transport.send(target, { ...header(replica, to), type: HostMessageType.ApplyQuery });
     }
   }
 

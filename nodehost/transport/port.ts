@@ -20,8 +20,6 @@ import type {
   TimeMs,
 } from "../../shared/types/ids.js";
 
-/** The first wire version with ApplyQuery and ApplyResp. */
-export const WIRE_VERSION_APPLY_QUERY = 3;
 /** The wire version of release 0.5, the first with the pulse "heap". */
 export const WIRE_VERSION_05 = 4;
 

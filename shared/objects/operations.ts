@@ -443,7 +443,7 @@ export interface AmendedCounts {
 
 export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
-/** The answer to a delivery. Hosts of 0.2 answer undefined. */
+/** The answer to a delivery. */
 export interface Receipt {
   readonly closed: readonly ClosedTarget[];
   /** The highest message number of the sender that the shard has seen; 0 if it cannot rewind. */
@@ -525,7 +525,7 @@ export const OPERATIONS = {
    */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** An entry with messages of another shard. */
-  deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
+  deliver: operation<Uint8Array, Receipt>({ role: "admin", parse: parseDelivery }),
   /** An entry with the claims and reports of attempts that began in a shard from which this one was split. */
   attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 

@@ -329,9 +329,9 @@ export interface RequestFence {
 }
 
 /**
- * The `controlLevel` that hosts of this version report. Level 3 (version 0.1.0) has all requests up to `goOnAlone`,
- * level 4 adds `restore`, and level 5 those of splits. A host cannot decode an unknown kind of request, so each new kind needs a new level, and
- * masters must send it only to hosts that report that level.
+ * The `controlLevel` that hosts of this version report, like all hosts of the upgrade window. A host cannot decode an
+ * unknown kind of request, so each new kind needs a new level, and masters must send it only to hosts that report that
+ * level.
  */
 export const CONTROL_LEVEL = 5;
 

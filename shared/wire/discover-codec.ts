@@ -14,7 +14,7 @@ const REPLY_SUBJECT = /^drumline\.discover\.[0-9a-f]{16}$/;
 export interface DiscoverRequest {
   readonly hostId: string;
   readonly replyTo: string;
-  /** False: only the leading master answers, as all masters of version 0.1 do. */
+  /** False: only the leading master answers. */
   readonly anyMaster: boolean;
 }
 
@@ -40,7 +40,7 @@ export interface DiscoverReply {
   readonly deploymentId: number;
   /** Addresses of the masters' gRPC API. */
   readonly masters: readonly string[];
-  /** False if the host must send a full report. Always false before version 0.2.0. */
+  /** False if the host must send a full report. */
   readonly takesDeltas: boolean;
 }
 

@@ -29,14 +29,13 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
   const { masterTerm, masterLineage, refusal } = reply;
   const requests = reply.requests.map(requestToWire);
   const said = { refusalCode: refusal?.code ?? "", refusalDetail: cut(refusal?.detail ?? "") };
-  // Hosts of version 0.1.0 send deltas only after a reply with `takesDeltas`.
-  const pulls = { takesDeltas: true, pullAll: reply.pullAll, pullBuckets: [...reply.pullBuckets] };
   return v1.ReportReply.encode({
     masterTerm,
     masterLineage,
     requests,
     ...said,
-    ...pulls,
+    pullAll: reply.pullAll,
+    pullBuckets: [...reply.pullBuckets],
     timeMs: reply.timeMs ?? 0,
     downAfterMs: reply.downAfterMs ?? 0,
     snapshotBytesPerSecond: reply.snapshotBytesPerSecond ?? 0,

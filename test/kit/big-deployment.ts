@@ -19,7 +19,7 @@ export interface BigOptions {
   readonly silentForMs?: number;
 }
 
-const IDLE = { diskWriteMs: 1, loopDelayMs: 1, cpuPercent: 5, diskSizeBytes: 0, diskFull: false, writesPerSecond: 40 };
+const IDLE = { diskWriteMs: 1, loopDelayMs: 1, cpuPercent: 5, diskFull: false, writesPerSecond: 40 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 0 };
 const VOTERS = [0, 1, 2] as const;
 const ZERO_WALL_MS = 1_700_000_000_000;
@@ -133,6 +133,7 @@ function reportOf(i: number, { zones }: BigOptions, clusterInfo: readonly Cluste
     leaders,
     diskUsedBytes: i * 1e9,
     diskFreeBytes: 2e12,
+    diskSizeBytes: i * 1e9 + 2e12,
     rssBytes: 3e8,
     ...IDLE,
   };

@@ -61,7 +61,6 @@ export class WorldHost {
   /** Time since which peers cannot reach this host; undefined while it is reachable. */
   isolatedMs: number | undefined;
   directoryFault = "";
-  controlLevel = CONTROL_LEVEL;
   disk = {
     ...{ diskUsedBytes: 0, diskFreeBytes: 0, diskSizeBytes: 0, diskFull: false, writesPerSecond: 0 },
     ...{ rssBytes: 0, diskWriteMs: 0, loopDelayMs: 0, cpuPercent: 0 },

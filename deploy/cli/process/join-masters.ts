@@ -43,7 +43,7 @@ export interface Joined {
 
 interface Answer {
   readonly deploymentId: number;
-  /** Empty if the masters have version 0.2 or older. */
+  /** Empty if the masters name none, or have answered only on the bus. */
   readonly servers: readonly string[];
 }
 
@@ -148,7 +148,7 @@ class Masters {
     if (answers.length === 0) why = `no master answers at ${this.apiAddresses.join(", ")}`;
     else if (own.length === 0)
       why = `the masters belong to deployment ${answers[0]?.deploymentId}, not ${deploymentId}`;
-    else if (servers.length === 0) why = "masters before version 0.3 do not name them; give this host the setting nats";
+    else if (servers.length === 0) why = "the masters name none; give this host the setting nats";
     if (why !== "" && why !== this.#lastWarning) this.#env.logger.warn({}, `cannot learn the NATS servers: ${why}`);
     this.#lastWarning = why;
     return servers;

@@ -37,7 +37,13 @@ function weigh(world: World, sizes: readonly number[]): void {
   for (const [at, size] of sizes.entries()) {
     const host = world.host(at + 1);
     const used = host.replicas.size;
-    host.disk = { ...host.disk, diskUsedBytes: used * 2 ** 30, diskFreeBytes: Math.max(0.01, size - used) * 2 ** 30 };
+    const diskFreeBytes = Math.max(0.01, size - used) * 2 ** 30;
+    host.disk = {
+      ...host.disk,
+      diskUsedBytes: used * 2 ** 30,
+      diskFreeBytes,
+      diskSizeBytes: used * 2 ** 30 + diskFreeBytes,
+    };
   }
 }
 
@@ -69,7 +75,7 @@ test("a full disk gets nothing although its host has the fewest replicas", () =>
   join(world, 4);
   weigh(world, [100, 100, 100, 100]);
   const host = world.host(4);
-  host.disk = { ...host.disk, diskUsedBytes: 85 * 2 ** 30, diskFreeBytes: 15 * 2 ** 30 };
+  host.disk = { ...host.disk, diskUsedBytes: 85 * 2 ** 30, diskFreeBytes: 15 * 2 ** 30, diskSizeBytes: 100 * 2 ** 30 };
   world.run(CONFIG.calmMs + LONG_MS);
   assert.equal(moves(world), 0);
 });
@@ -97,18 +103,16 @@ test("replicas leave a disk that other programs have filled, and do not return",
   assert.equal(stored(world).get("h1"), 0);
 });
 
-test("0 bytes free means a full disk, also for a host that does not report the size", () => {
-  for (const diskSizeBytes of [0, 100 * 2 ** 30]) {
-    const world = World.ready(3, many(12));
-    settled(world);
-    quiet(world);
-    join(world, 4);
-    weigh(world, [100, 100, 100, 100]);
-    const host = world.host(4);
-    host.disk = { ...host.disk, diskUsedBytes: 2 ** 23, diskFreeBytes: 0, diskSizeBytes };
-    world.run(CONFIG.calmMs + LONG_MS);
-    assert.equal(moves(world), 0);
-  }
+test("0 bytes free means a full disk", () => {
+  const world = World.ready(3, many(12));
+  settled(world);
+  quiet(world);
+  join(world, 4);
+  weigh(world, [100, 100, 100, 100]);
+  const host = world.host(4);
+  host.disk = { ...host.disk, diskUsedBytes: 2 ** 23, diskFreeBytes: 0, diskSizeBytes: 100 * 2 ** 30 };
+  world.run(CONFIG.calmMs + LONG_MS);
+  assert.equal(moves(world), 0);
 });
 
 test("a busy host leads a few shards less, and then nothing moves", () => {

@@ -16,9 +16,8 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
     [{ diskFreeBytes: 4.5 * GIB }, "disk nearly full: 4 % free"],
     [{ diskFreeBytes: 0 }, "disk full"],
     [{ diskFull: true }, "disk full: writes are refused"],
-    // Version 0.1 reports no disk size.
-    [{ diskFreeBytes: 0, diskSizeBytes: 0 }, "disk full"],
-    [{ diskFreeBytes: 0, diskSizeBytes: 0, diskUsedBytes: 0 }, ""],
+    // The host could not measure its disk.
+    [{ diskFreeBytes: 0, diskSizeBytes: 0 }, ""],
   ];
   for (const [load, text] of cases) assert.equal(roomWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
   assert.equal(roomWarning("disk", undefined), "");

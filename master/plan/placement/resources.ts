@@ -68,12 +68,8 @@ function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge 
 
 export const DISK: Resource = {
   name: "disk",
-  gaugeOf(load) {
-    // Hosts of version 0.1 report no disk size, only the size of their log, which is never empty.
-    const { diskUsedBytes, diskFreeBytes, diskSizeBytes, dataFreeBytes, dataSizeBytes } = load;
-    const sizeBytes = dataSizeBytes ?? (diskSizeBytes || diskUsedBytes + diskFreeBytes);
-    return diskGauge(load, dataFreeBytes ?? diskFreeBytes, sizeBytes);
-  },
+  gaugeOf: (load) =>
+    diskGauge(load, load.dataFreeBytes ?? load.diskFreeBytes, load.dataSizeBytes ?? load.diskSizeBytes),
   bytesAt: (mark, { limitBytes }) =>
     Math.max(DISK_SHARES[mark] * limitBytes, mark === "repair" ? limitBytes - LOG_BYTES_MAX : 0),
   needOf({ load }) {

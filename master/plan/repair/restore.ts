@@ -23,9 +23,6 @@ import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
 import { lossOf } from "./survivors.js";
 
-/** Lowest `controlLevel` of a host that supports the `restore` request. */
-const RESTORE_CONTROL_LEVEL = 4;
-
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
 export const SOURCE = /^\/\S{1,299}$/;
 
@@ -134,9 +131,6 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
   }
   if (loss.allLost === undefined) return waiting(doing, { kind: "lossUnproven", evidence: loss.text });
-  if ((ctx.view.image.report(hostId)?.controlLevel ?? 0) < RESTORE_CONTROL_LEVEL) {
-    return acting(finish(ctx, operation, "failed", `${hostId} runs a version that cannot restore`), doing);
-  }
   // A copy that was given up may have been made, and return. It must not have the lineage of this one.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isCopyGivenUp(failure.reason) ? failure.count : 0;

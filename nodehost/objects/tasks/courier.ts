@@ -38,7 +38,6 @@ const REPLY_FACTOR = 2;
 const SMALL_SHARE = 1 / 256;
 /** A link whose oldest message has waited this long is expected to need as long for its newest. */
 const BACKLOG_MS = 1_000;
-const NO_RECEIPT: Receipt = { closed: [], last: 0 };
 
 interface Link {
   readonly target: ShardId;
@@ -219,6 +218,6 @@ export class Courier {
     const { shardId, peers } = this.#replica;
     if (target === shardId) return await this.#inbox.deliver(entry);
     const { value } = await peers.call(operationCall(target, "deliver", entry), OWN_REQUEST);
-    return (decodeValue(value) as Receipt | undefined) ?? NO_RECEIPT;
+    return decodeValue(value) as Receipt;
   }
 }
