@@ -4,7 +4,7 @@
  */
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
-import { invalid } from "../shared/codec/arguments.js";
+import { invalid } from "../shared/input/arguments.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
 import type { NodeHost } from "./host/nodehost.js";
 import type { ObjectCallsOptions } from "./objects/host.js";

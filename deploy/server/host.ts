@@ -3,8 +3,8 @@
  */
 import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
-import { withPortOf } from "../../shared/codec/host-port.js";
 import { deriveControlTiming } from "../../shared/config/timing.js";
+import { withPortOf } from "../../shared/input/host-port.js";
 import { type FullSettings, portOf, type SingleSettings, securityOf } from "./settings.js";
 
 /** The settings that mean the same for every host. */

@@ -2,12 +2,12 @@
 
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import type { Names } from "../../shared/codec/option-names.js";
-import { unknownFields } from "../../shared/codec/option-names.js";
 import { tlsFilesIn } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
+import type { Names } from "../../shared/input/option-names.js";
+import { unknownFields } from "../../shared/input/option-names.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { SHARDS_MAX } from "./names.js";

@@ -1,6 +1,7 @@
 /** The settings that have a meaning in one process, and the addresses that follow from them. */
-import { hostPortText } from "../../shared/codec/host-port.js";
+
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
+import { hostPortText } from "../../shared/input/host-port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 
 /** Keys of those settings. The others concern NATS, Raft ports, or the choice between hosts. */

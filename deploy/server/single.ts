@@ -14,11 +14,11 @@ import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js"
 import type { OwnHost } from "../../shared/access/index.js";
 import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
-import { isLoopback, parseHostPort, withPortOf } from "../../shared/codec/host-port.js";
 import { type Env, type Logger, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { isLoopback, parseHostPort, withPortOf } from "../../shared/input/host-port.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";

@@ -8,8 +8,8 @@ import { lstat, mkdir, mkdtemp, readlink, rm, rmdir, symlink } from "node:fs/pro
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { socketAddress } from "../../shared/codec/host-port.js";
 import { errorText, OpError, systemCode } from "../../shared/errors.js";
+import { socketAddress } from "../../shared/input/host-port.js";
 
 const RUN = "run";
 const MASTER = "master.sock";

@@ -4,8 +4,8 @@
  * shard becomes its spec, which can be changed afterwards.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";

@@ -1,5 +1,5 @@
 /** The reason and the author of a command, which are recorded with every change. */
-import { invalid } from "../../shared/codec/arguments.js";
+import { invalid } from "../../shared/input/arguments.js";
 
 const REASON_MAX = 300;
 const BY_MAX = 100;

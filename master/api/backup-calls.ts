@@ -1,7 +1,7 @@
 /** Calls that make and follow backups, which the leading master answers, and those with which it asks the others. */
 import * as path from "node:path";
-import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { pulled } from "../../shared/pulled.js";
 import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
 import {

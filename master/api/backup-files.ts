@@ -6,9 +6,9 @@
  */
 import * as path from "node:path";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
-import { invalid } from "../../shared/codec/arguments.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { isRunName, listRuns, MANIFEST, type Master, type PeerAnswer, STARTED } from "../loop/index.js";

@@ -3,9 +3,9 @@
  * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {

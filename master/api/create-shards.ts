@@ -5,9 +5,9 @@
  */
 
 import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {

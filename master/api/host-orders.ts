@@ -4,10 +4,10 @@
  * run ends there.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { inSlices, type Sliced } from "../../shared/env/time-slices.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";

@@ -5,9 +5,9 @@
 
 import { builtinApps } from "../../nodehost/apps/index.js";
 import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
 import { firstSlotOf, SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { errorText, hasReason, isOpError, OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {

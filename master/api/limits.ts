@@ -1,8 +1,8 @@
 /** Operator command that changes the limits of concurrent work while the masters run. */
 
-import { invalid } from "../../shared/codec/arguments.js";
-import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/codec/bandwidth.js";
-import { bytesText } from "../../shared/codec/size-text.js";
+import { invalid } from "../../shared/input/arguments.js";
+import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/input/bandwidth.js";
+import { bytesText } from "../../shared/text/size-text.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";

@@ -1,6 +1,6 @@
 /** Operator commands that add or remove a master. */
 import { checkAddress } from "../../nodehost/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { addMaster, planAdd, planRemove, removeMaster } from "../loop/index.js";
 import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";

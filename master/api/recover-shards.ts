@@ -5,8 +5,8 @@
  * caller, and also under another master (master/plan/repair/shard-recovery.ts). Both calls first ask the silent hosts.
  */
 import { createHash } from "node:crypto";
-import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ShardLoss } from "../plan/index.js";
 import {

@@ -6,9 +6,9 @@
 import * as path from "node:path";
 import { uploadedPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkSupported, type MasterView, retirementOf } from "../db/index.js";

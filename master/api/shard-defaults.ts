@@ -1,6 +1,6 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
 import { INITIAL_DEFAULTS } from "../../shared/client/masters/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";

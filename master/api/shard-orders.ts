@@ -3,8 +3,8 @@
  * one is recorded with its reason and author.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import type { Master } from "../loop/index.js";

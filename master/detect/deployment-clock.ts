@@ -1,5 +1,5 @@
 /**
- * The time on which all hosts agree: the median of their machines' clocks (shared/codec/clock-votes.ts). A host or
+ * The time on which all hosts agree: the median of their machines' clocks (shared/clock-votes.ts). A host or
  * master with a wrong clock does not matter, as long as most machines have a right one.
  *
  * Invariant: the time begins at, and steps forward to, only what most machines have reached. Machines with members of
@@ -9,8 +9,8 @@
  * shard never goes back. So after a large step the time goes on by the steady clock, and follows only a step that
  * lasts. A new leader of the masters continues from the time that the hosts have from the last one.
  */
-import { type ClockRange, countVotes } from "../../shared/codec/clock-votes.js";
-import { machineOf, type Placed } from "../../shared/codec/host-port.js";
+import { type ClockRange, countVotes } from "../../shared/clock-votes.js";
+import { machineOf, type Placed } from "../../shared/input/host-port.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
 /** The median is cached for this long, because computing it for every report is too expensive with many hosts. */

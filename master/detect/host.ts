@@ -3,8 +3,8 @@
  * repeated failures.
  */
 
-import { backoffMs } from "../../shared/codec/backoff.js";
-import { spanText } from "../../shared/codec/duration.js";
+import { backoffMs } from "../../shared/backoff.js";
+import { spanText } from "../../shared/text/duration.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
 import { Lapses } from "./lapses.js";

@@ -2,8 +2,8 @@
  * The sentences for the waits of waits.ts. They are for views, events, refusals of admin requests and notes in the history
  * of an operation. No rule of the planner depends on them.
  */
-import { durationText, spanText } from "../../shared/codec/duration.js";
-import { copyLeftMs, copyText } from "../../shared/codec/size-text.js";
+import { durationText, spanText } from "../../shared/text/duration.js";
+import { copyLeftMs, copyText } from "../../shared/text/size-text.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { tooSmallText } from "./placement/room.js";

@@ -3,8 +3,8 @@
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
 
-import { spanText } from "../../shared/codec/duration.js";
 import type { Sliced } from "../../shared/env/time-slices.js";
+import { spanText } from "../../shared/text/duration.js";
 import {
   AHEAD_RATE,
   addRuns,

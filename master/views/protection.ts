@@ -3,8 +3,8 @@
  * status` and the dashboard show the same texts, which go by the clock of the master.
  */
 
-import { spanText } from "../../shared/codec/duration.js";
 import { LIMITS } from "../../shared/limits.js";
+import { spanText } from "../../shared/text/duration.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";

@@ -2,7 +2,7 @@
  * Carries out the masters' requests of a split. Each ends when there is something to report, because the shard is
  * paused until the masters know of it.
  */
-import { backoffMs } from "../../shared/codec/backoff.js";
+import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { operationCall } from "../../shared/objects/operations.js";

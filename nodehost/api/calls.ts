@@ -3,10 +3,10 @@
  * before anything is queued.
  */
 
-import { type BytesInput, inputBytes, inputList } from "../../shared/codec/input-bytes.js";
 import type { Env } from "../../shared/env/env.js";
 import { SLOW_RUN_MS } from "../../shared/env/slow-calls.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
+import { type BytesInput, inputBytes, inputList } from "../../shared/input/input-bytes.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {

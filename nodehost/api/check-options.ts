@@ -3,9 +3,9 @@
  * values. A field that is not an option only gets a warning, because callers may pass an object that holds more.
  */
 
-import { invalidConfig, mismatch } from "../../shared/codec/arguments.js";
-import { isSocketAddress } from "../../shared/codec/host-port.js";
-import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/codec/option-names.js";
+import { invalidConfig, mismatch } from "../../shared/input/arguments.js";
+import { isSocketAddress } from "../../shared/input/host-port.js";
+import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";

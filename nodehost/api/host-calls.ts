@@ -2,9 +2,10 @@
  * The calls of an open NodeHost. It keeps no state of shards itself: each call goes to the engine, the log or another
  * part. The services of a host depend on this class, and NodeHost on them.
  */
-import type { BytesInput } from "../../shared/codec/input-bytes.js";
+
 import type { MetricFamily } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";

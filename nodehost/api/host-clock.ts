@@ -6,9 +6,10 @@
  * Invariant: in a deployment of several machines, no timeout makes that clock the time of a shard. While the masters
  * tell no time, a shard takes it from the machines of its voters.
  */
-import { machineOf, type Placed } from "../../shared/codec/host-port.js";
+
 import type { Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { machineOf, type Placed } from "../../shared/input/host-port.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { PeerClocks } from "../peers/peer-clocks.js";

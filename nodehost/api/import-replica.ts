@@ -7,10 +7,10 @@
  * fence themselves. The config change index stays as it was at the snapshot. Writes after the snapshot are lost.
  */
 import * as path from "node:path";
-import { invalid } from "../../shared/codec/arguments.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { invalid } from "../../shared/input/arguments.js";
 import {
   type HostId,
   type Index,

@@ -4,7 +4,7 @@
  * Invariant: a NodeUser belongs to one start of a replica. When that replica has stopped, every call fails, even if the
  * shard runs here again.
  */
-import type { BytesInput } from "../../shared/codec/input-bytes.js";
+import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { errorOf, type RequestState } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";

@@ -1,11 +1,11 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
 
 import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
-import { invalid, invalidConfig, mismatch, shown } from "../../shared/codec/arguments.js";
-import { parseHostPort } from "../../shared/codec/host-port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { invalid, invalidConfig, mismatch, shown } from "../../shared/input/arguments.js";
+import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../shared/types/ids.js";

@@ -3,10 +3,10 @@
  * machine was lost with its worker thread, or found the disk full.
  */
 
-import { shown } from "../../shared/codec/arguments.js";
-import { backoffMs } from "../../shared/codec/backoff.js";
+import { backoffMs } from "../../shared/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, isDiskFull, OpError } from "../../shared/errors.js";
+import { shown } from "../../shared/input/arguments.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import {
   asGiven,

@@ -4,8 +4,9 @@
  *
  * Invariant: only a replica that has acknowledged nothing is given up. It cannot have been promoted, so no quorum needs it.
  */
-import { bytesText } from "../../shared/codec/size-text.js";
+
 import { OpError } from "../../shared/errors.js";
+import { bytesText } from "../../shared/text/size-text.js";
 import type { Replica } from "./replica.js";
 
 /** What a copy leaves for the log and for clients, unless the copy itself is smaller. */

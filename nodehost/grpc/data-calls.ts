@@ -4,10 +4,10 @@
  */
 
 import type { Metadata } from "@grpc/grpc-js";
-import { inputBytes } from "../../shared/codec/input-bytes.js";
 import type { Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { inputBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import type { LookUp } from "../../shared/objects/port.js";
 import type { SessionState } from "../../shared/types/session.js";

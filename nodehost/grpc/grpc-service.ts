@@ -10,9 +10,9 @@ import {
   type ServerInterceptor,
 } from "@grpc/grpc-js";
 import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
-import { isSocketAddress } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { isSocketAddress } from "../../shared/input/host-port.js";
 import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
 import {
   CALLS,

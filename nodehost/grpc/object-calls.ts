@@ -7,8 +7,8 @@
 
 import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
-import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { unpackCalls } from "../../shared/objects/call-block.js";
 import { OPERATIONS, type OperationSpec, operationSpec } from "../../shared/objects/operations.js";
 import {

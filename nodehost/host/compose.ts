@@ -3,13 +3,13 @@
  * to the engine. If a step fails, everything that was opened is closed.
  */
 
-import { parseHostPort } from "../../shared/codec/host-port.js";
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { bothMetrics, TextMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";

@@ -4,11 +4,11 @@
  */
 
 import { Guard, portWarning } from "../../shared/access/index.js";
-import { withPortOf } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { withPortOf } from "../../shared/input/host-port.js";
 import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";

@@ -1,7 +1,8 @@
 /** One of several hosts that an application runs on one machine. */
-import { parseHostPort } from "../../shared/codec/host-port.js";
+
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { parseHostPort } from "../../shared/input/host-port.js";
 import { instanceAddress, instanceDirectory, instanceLabels, refuseFewer } from "../../shared/instances/index.js";
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";

@@ -3,13 +3,13 @@
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
-import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import type { Env, MetricFamily, Timers } from "../../shared/env/env.js";
 import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { invalid, mismatch } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import { operateWith } from "../../shared/objects/operations.js";

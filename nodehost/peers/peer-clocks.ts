@@ -4,8 +4,8 @@
  * A host's time runs on its steady clock, so one reading per connection is enough. The reading is older than its
  * arrival, so a peer's time is never overestimated. It stays valid after the peer has gone.
  */
-import { type ClockVote, countVotes } from "../../shared/codec/clock-votes.js";
-import { machineOf } from "../../shared/codec/host-port.js";
+import { type ClockVote, countVotes } from "../../shared/clock-votes.js";
+import { machineOf } from "../../shared/input/host-port.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { AddressBook, HelloWithBuild } from "../transport/index.js";

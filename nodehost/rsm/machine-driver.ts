@@ -3,9 +3,9 @@
  * after each call, detects use of clock and randomness, and returns snapshots in chunks of any size.
  */
 import { crc32 } from "../../shared/codec/crc32.js";
-import { stackOf } from "../../shared/codec/thrown.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { stackOf } from "../../shared/text/thrown.js";
 import { FirstResults } from "./results.js";
 import { externalFileName, FileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";

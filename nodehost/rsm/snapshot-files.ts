@@ -7,11 +7,11 @@
  *   metadata; then u32 length of the whole block, so that it can be found from the end of the file
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { readChunks, SnapshotFile } from "./snapshot-file.js";

@@ -3,7 +3,7 @@
  * for one block. `output` may use the given bytes only until its promise settles.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { type BytesInput, inputBytes } from "../../shared/codec/input-bytes.js";
+import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { compress } from "./snappy.js";
 import { type ExternalFile, encodeFilesBlock } from "./snapshot-files.js";
 import {

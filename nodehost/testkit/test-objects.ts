@@ -14,9 +14,9 @@ import type { ObjectClient } from "../../shared/client/objects/object-client.js"
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
-import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { invalid, mismatch } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { CallWarnings, checkKeysOptions, type OnWarning, splitCaller } from "../../shared/objects/call-warnings.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";

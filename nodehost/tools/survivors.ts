@@ -4,8 +4,8 @@
  * order or on the host, so every host computes the same plan or the same refusal.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import { normalizedTarget } from "../../shared/types/membership.js";
 import { checkMembers, checkTarget } from "../api/index.js";

@@ -1,6 +1,7 @@
 /** Addresses in the form `host:port`. IPv6 is written `[::1]:7500`. */
-import { type HostPort, parseHostPort } from "../../shared/codec/host-port.js";
+
 import { OpError } from "../../shared/errors.js";
+import { type HostPort, parseHostPort } from "../../shared/input/host-port.js";
 
 /** Throws DL_ERR_INVALID_ADDRESS. Port 0 is allowed and means any free port. */
 export function parseAddress(text: string): HostPort {

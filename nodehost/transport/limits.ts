@@ -1,6 +1,6 @@
 /** Limits and timeouts of a transport. Values that other parts share come from shared/limits.ts. */
 
-import { backoffMs } from "../../shared/codec/backoff.js";
+import { backoffMs } from "../../shared/backoff.js";
 import { LIMITS } from "../../shared/limits.js";
 
 export interface TransportLimits {

@@ -5,9 +5,9 @@
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { assert } from "../../shared/assert.js";
-import type { HostPort } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import type { HostPort } from "../../shared/input/host-port.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";

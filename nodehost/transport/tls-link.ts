@@ -4,8 +4,8 @@
  */
 import { connect, isIP, type Socket } from "node:net";
 import { checkServerIdentity, connect as tlsConnect } from "node:tls";
-import type { HostPort } from "../../shared/codec/host-port.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { HostPort } from "../../shared/input/host-port.js";
 import { type Certificates, isHostCertificate } from "../../shared/tls/index.js";
 
 export interface TransportTls {

@@ -2,7 +2,7 @@
  * The thread's end of a snapshot stream between a machine and its host. Chunks have a limited size, and the next one is
  * sent only after the previous one is consumed: that is the backpressure.
  */
-import { type BytesInput, inputBytes } from "../../shared/codec/input-bytes.js";
+import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotFiles, SnapshotSink } from "../rsm/index.js";
 import { type Answer, ownBytes, type StreamRequest } from "./protocol.js";

@@ -1,6 +1,6 @@
 /** Tells a blocked process from a lost one: its kernel accepts connections, unless it has ended or is cut off. */
 import { connect } from "node:net";
-import type { HostPort } from "../codec/host-port.js";
+import type { HostPort } from "../input/host-port.js";
 
 /** Opens a TCP connection, and closes it without sending anything. Never rejects. */
 export function acceptsConnection({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {

@@ -2,10 +2,10 @@
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
-import { isSocketAddress, parseHostPort } from "../codec/host-port.js";
-import type { Names } from "../codec/option-names.js";
 import { createPlainEnv } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
+import { isSocketAddress, parseHostPort } from "../input/host-port.js";
+import type { Names } from "../input/option-names.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 import { OptionCheck } from "./option-check.js";

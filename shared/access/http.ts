@@ -1,8 +1,8 @@
 /** The parts that all HTTP servers of a process share: binding a port, and checking the name that a browser used. */
 import type { Server } from "node:http";
 import { isIP } from "node:net";
-import { parseHostPort } from "../codec/host-port.js";
 import { OpError } from "../errors.js";
+import { parseHostPort } from "../input/host-port.js";
 
 /** An HTTP server that listens. */
 export interface HttpServer {

@@ -2,7 +2,7 @@
  * Warns about options of a client that have no effect. It does not refuse them, because callers may pass an object that
  * holds more than the options. Clients have no logger, so the warnings are those of the process.
  */
-import { ignoredText, type Names, unknownFields } from "../codec/option-names.js";
+import { ignoredText, type Names, unknownFields } from "../input/option-names.js";
 
 /** The options that every call has. */
 export const CALL_OPTIONS: Names<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };

@@ -1,5 +1,5 @@
 /** What `status` says about a gRPC port that lets in more callers than its operator may think. */
-import { isLoopback, isSocketAddress, parseHostPort } from "../codec/host-port.js";
+import { isLoopback, isSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { Guard } from "./server.js";
 
 /** Has no address, so that `status` can show it once for all processes. */

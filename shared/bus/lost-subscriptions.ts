@@ -5,7 +5,7 @@
  * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
  * that keeps refusing never makes the bus look sound. Attempts continue for as long as one is lost.
  */
-import { backoffMs } from "../codec/backoff.js";
+import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 
 export interface LostSubscriptionsOptions {

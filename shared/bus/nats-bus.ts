@@ -12,7 +12,7 @@
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
-import { backoffMs } from "../codec/backoff.js";
+import { backoffMs } from "../backoff.js";
 import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";

@@ -9,9 +9,9 @@
  */
 import { connect, isIP } from "node:net";
 import { checkServerIdentity, type PeerCertificate } from "node:tls";
-import { isLoopback } from "../codec/host-port.js";
 import type { Timers } from "../env/env.js";
 import { OpError } from "../errors.js";
+import { isLoopback } from "../input/host-port.js";
 
 export interface ServerAddress {
   readonly host: string;

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
-import { durationText, parseDuration } from "../codec/duration.js";
 import { OpError } from "../errors.js";
+import { durationText, parseDuration } from "../text/duration.js";
 import { newDeploymentId } from "../types/ids.js";
 import { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 import { initFileText } from "./init-file.js";

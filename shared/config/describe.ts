@@ -1,7 +1,7 @@
 /** Derives addresses from a loaded configuration, and formats it for `config print`. */
 
-import { durationText } from "../codec/duration.js";
-import { hostPortText } from "../codec/host-port.js";
+import { hostPortText } from "../input/host-port.js";
+import { durationText } from "../text/duration.js";
 import type { LoadedConfig } from "./load.js";
 import { type Configs, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
 import { SECRETS, shownValue } from "./secrets.js";

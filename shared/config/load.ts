@@ -4,9 +4,9 @@
  * of the other kind of process, so that masters and NodeHosts can share it.
  */
 import * as yaml from "yaml";
-import { parseHostPort } from "../codec/host-port.js";
-import { nearest } from "../codec/nearest.js";
 import { OpError } from "../errors.js";
+import { parseHostPort } from "../input/host-port.js";
+import { nearest } from "../input/nearest.js";
 import { type ConfigFile, readEntries } from "./file.js";
 import { type Configs, NEVER_EMPTY, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
 import { shownValue } from "./secrets.js";

@@ -4,11 +4,11 @@
  */
 import { isIPv6 } from "node:net";
 import { z } from "zod";
-import { BANDWIDTH_FORM, parseBandwidth } from "../codec/bandwidth.js";
-import { durationText, parseDuration } from "../codec/duration.js";
-import { parseHostPort, parseMasterList, splitList } from "../codec/host-port.js";
-import { textProblem } from "../codec/input-text.js";
-import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../codec/origins.js";
+import { BANDWIDTH_FORM, parseBandwidth } from "../input/bandwidth.js";
+import { parseHostPort, parseMasterList, splitList } from "../input/host-port.js";
+import { textProblem } from "../input/input-text.js";
+import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../input/origins.js";
+import { durationText, parseDuration } from "../text/duration.js";
 
 /** Creates a schema from `read`, which returns the value, or a Refused with the expected form. */
 function form<T>(read: (value: unknown) => T | Refused) {

@@ -4,7 +4,7 @@
  * Invariant: a warning changes nothing. A process that has started with a setting must start with it again, and find
  * its data where it left it.
  */
-import { parseHostPort } from "../codec/host-port.js";
+import { parseHostPort } from "../input/host-port.js";
 import { type Configs, NO_EFFECT, type ProcessKind, settingsOf } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 

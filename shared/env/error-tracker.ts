@@ -1,7 +1,7 @@
 /** The application's `onError`, and the one way in which it is called. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { describeThrown } from "../codec/thrown.js";
 import { inEmptyContext } from "../patches/empty-context.js";
+import { describeThrown } from "../text/thrown.js";
 import type { Logger } from "./env.js";
 import { LineBudget } from "./line-budget.js";
 

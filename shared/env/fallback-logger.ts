@@ -2,7 +2,7 @@
  * Stands in for the logger of an application that has given none. It prints on stderr what nobody else would see: errors,
  * and the warnings about one object or method. Everything else stays silent.
  */
-import { stackOf } from "../codec/thrown.js";
+import { stackOf } from "../text/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
 import { LineBudget } from "./line-budget.js";
 

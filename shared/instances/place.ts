@@ -5,8 +5,8 @@
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { hostPortText, parseHostPort } from "../codec/host-port.js";
 import { OpError } from "../errors.js";
+import { hostPortText, parseHostPort } from "../input/host-port.js";
 
 /** Distance between the base ports of two instances. */
 const PORT_STEP = 10;

@@ -5,7 +5,7 @@
  * `stop` nothing is started.
  */
 
-import { backoffMs } from "../codec/backoff.js";
+import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
 import type { Child, ChildExit, StartChild } from "./child.js";

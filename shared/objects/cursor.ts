@@ -4,7 +4,7 @@
  * Invariant: a cursor is the id of the row's server-sent event, which hosts of all versions must read. `follow` delivers
  * only rows with integer keys, so its `after` never takes a string as a key.
  */
-import { invalid } from "../codec/arguments.js";
+import { invalid } from "../input/arguments.js";
 
 /** Maximum of the option `last`. */
 export const LAST_ROWS_MAX = 10_000;

@@ -3,8 +3,8 @@
  * a client, which never runs it.
  */
 
-import { invalid } from "../codec/arguments.js";
 import { detailOf, errorText, isOpError } from "../errors.js";
+import { invalid } from "../input/arguments.js";
 import { LIMITS } from "../limits.js";
 import { type Migration, optionsOf } from "./collection.js";
 import type {

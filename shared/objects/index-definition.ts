@@ -2,7 +2,7 @@
  * The two forms of an index in a definition. `defineObject` turns `{ version, value }` into a function that has these
  * properties, so every index of a definition can be called.
  */
-import { invalid } from "../codec/arguments.js";
+import { invalid } from "../input/arguments.js";
 import { optionsOf } from "./collection.js";
 import { type IndexInput, shown } from "./order.js";
 

@@ -7,9 +7,10 @@
  * hole in an array {"$undefined": "hole"}. They have no tags of their own, because a new tag would change the meaning of
  * existing exports, and older versions would take it for a plain object.
  */
-import { invalid } from "../codec/arguments.js";
+
 import { escapeJson, parseJson } from "../codec/json-text.js";
 import { errorText } from "../errors.js";
+import { invalid } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
 import { isDate, isDictionary, isMap, isSet, millisecondsOf } from "./value-kinds.js";

@@ -1,5 +1,5 @@
 /** `migrate` as one step for each version. Definitions hold the steps as one function, so hosts know only that form. */
-import { invalid } from "../codec/arguments.js";
+import { invalid } from "../input/arguments.js";
 import { shown } from "./order.js";
 import { isPromised } from "./schemas.js";
 import { isPlain } from "./value.js";

@@ -5,8 +5,8 @@
  * and the compiler asks for its handler (nodehost/objects/admin/shard-operations.ts).
  */
 
-import { invalid } from "../codec/arguments.js";
 import { errorText } from "../errors.js";
+import { invalid } from "../input/arguments.js";
 import type { ShardId } from "../types/ids.js";
 import type { Row } from "./collection.js";
 import { countOf } from "./collection.js";

@@ -1,6 +1,7 @@
 /** The orders of a split, as masters give them to a shard of objects (docs/internals/splitting.md). */
-import { invalid } from "../codec/arguments.js";
+
 import { SLOTS } from "../codec/slots.js";
+import { invalid } from "../input/arguments.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
 import type { Plain } from "./value.js";
 

@@ -13,9 +13,9 @@
  * gets an error and never a wrong value, and they are refused for the log of a shard below feature level 4.
  */
 import { isAscii } from "node:buffer";
-import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
+import { invalid } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { NONE } from "../lazy-list.js";
 import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../types/features.js";

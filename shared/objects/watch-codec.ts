@@ -5,8 +5,9 @@
  *           from a web server's own code, which hosts before 0.4 read as 0
  *   answer  text code of the refusal ("": the query returned), bytes of the value
  */
-import { invalid } from "../codec/arguments.js";
+
 import { MalformedError } from "../codec/bytes.js";
+import { invalid } from "../input/arguments.js";
 import { readMessage, writeMessage } from "./message.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";

@@ -8,7 +8,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
-import { invalid } from "../codec/arguments.js";
+import { invalid } from "../input/arguments.js";
 import { warnNoEffect } from "./no-effect.js";
 
 /** The server has the set of its attached paths under this key, for all copies of this package. */

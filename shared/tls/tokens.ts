@@ -8,8 +8,8 @@
  * Invariant: only hashes of tokens are kept, and errors and logs never contain a token.
  */
 import { createHash } from "node:crypto";
-import { decodeText } from "../codec/input-text.js";
 import { OpError } from "../errors.js";
+import { decodeText } from "../input/input-text.js";
 import { type Caller, isRole, ROLES } from "./identity.js";
 import { bad, type Contents, type WatchEnv, Watched } from "./watched.js";
 

@@ -3,8 +3,8 @@
  * message of the MalformedError.
  */
 import { MalformedError } from "../codec/bytes.js";
-import { escaped } from "../codec/escape.js";
 import { LIMITS } from "../limits.js";
+import { escaped } from "../text/escape.js";
 import { isSafeUint } from "../types/ids.js";
 
 type Maybe<T> = T | null | undefined;

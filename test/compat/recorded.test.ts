@@ -12,8 +12,8 @@ import { decodeKvAnswer, decodeKvNumber, encodeKvCommand, encodeKvQuery, kvBytes
 import type { NodeHost, SessionState } from "../../nodehost/index.js";
 import { SnapshotParser } from "../../nodehost/rsm/snapshot-parser.js";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { portAbove } from "../../shared/codec/host-port.js";
 import { isOpError } from "../../shared/errors.js";
+import { portAbove } from "../../shared/input/host-port.js";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { tempDir } from "../kit/temp.js";
 import { volume } from "../kit/volume.js";

@@ -16,8 +16,8 @@ import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.j
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { Bus } from "../../shared/bus/index.js";
 import { ShardClient } from "../../shared/client/index.js";
-import { portAbove } from "../../shared/codec/host-port.js";
 import { isOpError } from "../../shared/errors.js";
+import { portAbove } from "../../shared/input/host-port.js";
 import { callUnary, MASTER_SERVICE, type Method } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "./steady.js";
 import { tempDir } from "./temp.js";

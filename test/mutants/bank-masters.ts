@@ -373,7 +373,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "later-clock-counts",
-    file: "shared/codec/clock-votes.ts",
+    file: "shared/clock-votes.ts",
     find: "[(values.length - 1) >> 1]",
     replace: "[values.length >> 1]",
     invariant: "of two clocks the later one counts (T1)",

@@ -15,6 +15,13 @@ export interface Layer {
 const PURE = [
   "shared/types/",
   "shared/codec/",
+  "shared/input/",
+  "shared/text/",
+  "shared/backoff.ts",
+  "shared/clock-votes.ts",
+  "shared/key-gaps.ts",
+  "shared/pick.ts",
+  "shared/sorted-keys.ts",
   "shared/raft/",
   "shared/errors.ts",
   "shared/kinds.ts",
@@ -101,11 +108,10 @@ export const LAYERS: readonly Layer[] = [
     // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
     folder: "shared/web/browser/",
     may: [
-      "shared/codec/arguments.ts",
+      "shared/input/arguments.ts",
       "shared/errors.ts",
       "shared/kinds.ts",
-      "shared/codec/arguments.ts",
-      "shared/codec/backoff.ts",
+      "shared/backoff.ts",
       ...["refusal", "cursor", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],
@@ -115,8 +121,8 @@ export const LAYERS: readonly Layer[] = [
     folder: "shared/web/react/",
     may: [
       "shared/web/browser/",
-      "shared/codec/arguments.ts",
-      "shared/codec/backoff.ts",
+      "shared/input/arguments.ts",
+      "shared/backoff.ts",
       "shared/errors.ts",
       ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],

@@ -95,8 +95,9 @@ test("replaceable packages are imported in one place", () => {
   );
 });
 
-const PURE_FOLDERS = /^(shared\/(types|codec|raft)|nodehost\/raft|master\/(db|detect|plan))\//;
-const PURE_FILES = /^shared\/(errors|kinds|limits|assert|config\/timing)\.ts$/;
+const PURE_FOLDERS = /^(shared\/(types|codec|input|text|raft)|nodehost\/raft|master\/(db|detect|plan))\//;
+const PURE_FILES =
+  /^shared\/(errors|kinds|limits|assert|backoff|clock-votes|key-gaps|pick|sorted-keys|config\/timing)\.ts$/;
 
 /** Files in pure folders that may be asynchronous, with the reason. All other rules for pure folders apply to them. */
 const ASYNC_IN_PURE = new Map([

@@ -14,9 +14,9 @@ import {
   type ShrinkReport,
   shrinkToSurvivors,
 } from "../../../nodehost/index.js";
-import { parseDuration } from "../../../shared/codec/duration.js";
-import { parseHostPort, splitList } from "../../../shared/codec/host-port.js";
 import { OpError } from "../../../shared/errors.js";
+import { parseHostPort, splitList } from "../../../shared/input/host-port.js";
+import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";

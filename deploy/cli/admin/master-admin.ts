@@ -2,9 +2,10 @@
  * `drumline master add|remove|replace|status`: manages the masters of a running deployment. Each step is a
  * separate membership change of shard 0, so an interrupted command can be repeated and continues.
  */
-import { pick } from "../../../shared/codec/pick.js";
+
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
+import { pick } from "../../../shared/pick.js";
 import type { Call } from "../common/call.js";
 import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { buildText } from "./show.js";

@@ -7,8 +7,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { addressesOf } from "../../../shared/config/index.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";

@@ -4,9 +4,9 @@
  */
 
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
-import { ageText } from "../../../shared/codec/duration.js";
-import { bytesText } from "../../../shared/codec/size-text.js";
 import { OpError } from "../../../shared/errors.js";
+import { ageText } from "../../../shared/text/duration.js";
+import { bytesText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { type Output, UNTIL_DONE } from "../common/output.js";

@@ -9,9 +9,9 @@
 
 import { readFile, writeFile } from "node:fs/promises";
 import type { RecoveryPlan } from "../../../shared/client/index.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";

@@ -1,8 +1,8 @@
 /** `shard create`, `shard list`, `shard show` and `shard export`. */
 
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
-import { bytesText, copyText } from "../../../shared/codec/size-text.js";
 import { OpError } from "../../../shared/errors.js";
+import { bytesText, copyText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
 import { type HostNames, hostNames } from "../common/host-names.js";
 import { type Cell, type Output, stateCell } from "../common/output.js";

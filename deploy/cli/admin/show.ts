@@ -1,9 +1,9 @@
 /** `status`, `host list`, `op list`, `events` and `plan`: print the state of the deployment as tables or JSON. */
 
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
-import { ageText } from "../../../shared/codec/duration.js";
-import { pick } from "../../../shared/codec/pick.js";
 import { OpError } from "../../../shared/errors.js";
+import { pick } from "../../../shared/pick.js";
+import { ageText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";

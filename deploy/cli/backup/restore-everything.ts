@@ -7,10 +7,10 @@
 import { isRestoring, type MasterView, retirementOf, slotsByShard } from "../../../master/db/index.js";
 import { checkNotSplitSince } from "../../../master/loop/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
-import { ageText } from "../../../shared/codec/duration.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_IDS } from "../../../shared/objects/message.js";
+import { ageText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
 import type { Call } from "../common/call.js";

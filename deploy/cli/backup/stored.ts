@@ -17,11 +17,11 @@ import {
   SnapshotReader,
   usedIds,
 } from "../../../nodehost/backups.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { detailOf, errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";

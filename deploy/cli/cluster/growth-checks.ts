@@ -3,11 +3,11 @@
  * refuse on any day is refused. Names and ports may still change before the start, so their problems are doubts.
  */
 import { checkSchedules } from "../../../master/loop/index.js";
-import { isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, systemCode } from "../../../shared/errors.js";
+import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { openCertificates } from "../../../shared/tls/index.js";
 import { securityOf } from "../../server/settings.js";
 import { hiddenLoopback, loopbackText, type Resolve } from "../process/own-name.js";

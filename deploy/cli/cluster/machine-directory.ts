@@ -6,9 +6,9 @@
  */
 import { existsSync } from "node:fs";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
-import { invalidConfig } from "../../../shared/codec/arguments.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
 import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { readGrowth } from "./growth-file.js";
 import type { MachineSettings } from "./machine-settings.js";

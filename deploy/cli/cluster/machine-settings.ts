@@ -1,8 +1,8 @@
 /** Divides the settings of `drumline serve` among the processes of one machine of several. */
 
-import { invalidConfig } from "../../../shared/codec/arguments.js";
-import { hostPortText, isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
 import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
+import { invalidConfig } from "../../../shared/input/arguments.js";
+import { hostPortText, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { servePaths } from "../../server/directory.js";
 import { checkMachines, machineOf } from "./machines.js";
 import { natsServersOf } from "./nats-server.js";

@@ -1,6 +1,7 @@
 /** The machines of a deployment that `drumline serve` runs: each master of the setting `masters` has one of its own. */
-import { parseHostPort } from "../../../shared/codec/host-port.js";
+
 import { OpError } from "../../../shared/errors.js";
+import { parseHostPort } from "../../../shared/input/host-port.js";
 
 /** The number of voters that survives the loss of one machine. */
 export const VOTERS = 3;

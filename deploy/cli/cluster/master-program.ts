@@ -7,9 +7,9 @@
 import "../process/quiet-grpc.js";
 import { checkSchedules, confirmMove, type KnownMasters } from "../../../master/loop/index.js";
 import { Access } from "../../../shared/access/index.js";
-import { portAbove } from "../../../shared/codec/host-port.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
+import { portAbove } from "../../../shared/input/host-port.js";
 import { awaitParent } from "../../../shared/instances/index.js";
 import { securityOf } from "../../server/settings.js";
 import { EXIT } from "../common/failure.js";

@@ -8,11 +8,11 @@
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
 import { readIdentity, shrinkToSurvivors } from "../../../nodehost/index.js";
-import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/codec/host-port.js";
 import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/input/host-port.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";

@@ -1,7 +1,7 @@
 /** Finds out whether a port of this machine can be bound, before another program tries it. */
 import { createServer } from "node:net";
-import { hostPortText } from "../../../shared/codec/host-port.js";
 import { OpError, systemCode } from "../../../shared/errors.js";
+import { hostPortText } from "../../../shared/input/host-port.js";
 
 /** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS, as the servers of this package do. */
 export function checkPort(host: string, port: number, user: string): Promise<void> {

@@ -5,11 +5,11 @@
  */
 import { existsSync } from "node:fs";
 import { MasterClient } from "../../../shared/client/index.js";
-import { portAbove } from "../../../shared/codec/host-port.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { warnOfHeaps } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
+import { portAbove } from "../../../shared/input/host-port.js";
 import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { lockServeDirectory, servePaths } from "../../server/directory.js";

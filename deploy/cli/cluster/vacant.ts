@@ -1,7 +1,7 @@
 /** Tells a machine without a master from one whose master is only slow, or which cannot be reached. */
 import { connect } from "node:net";
-import { parseHostPort } from "../../../shared/codec/host-port.js";
 import { systemCode } from "../../../shared/errors.js";
+import { parseHostPort } from "../../../shared/input/host-port.js";
 
 const ANSWER_MS = 2_000;
 

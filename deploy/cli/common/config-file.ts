@@ -6,9 +6,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, isAbsolute, join } from "node:path";
 import type * as Yaml from "yaml";
-import { decodeText } from "../../../shared/codec/input-text.js";
 import { type ConfigFile, type FileEntry, readEntries } from "../../../shared/config/file.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { decodeText } from "../../../shared/input/input-text.js";
 
 export const DEFAULT_CONFIG_FILE = "drumline.yaml";
 const DEFAULTS = [DEFAULT_CONFIG_FILE, "drumline.yml"];

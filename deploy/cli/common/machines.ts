@@ -1,9 +1,9 @@
 /** Machines as operators see them. Hosts with the same label `machine` run on one machine, and fail together. */
 
 import type { MasterClient } from "../../../shared/client/index.js";
-import { ageText } from "../../../shared/codec/duration.js";
-import { machineOf, type Placed } from "../../../shared/codec/host-port.js";
 import { OpError } from "../../../shared/errors.js";
+import { machineOf, type Placed } from "../../../shared/input/host-port.js";
+import { ageText } from "../../../shared/text/duration.js";
 import { type Cell, stateCell } from "./output.js";
 
 /** Ids of all hosts on a machine. Rejects with DL_ERR_HOST_NOT_FOUND, which names the machines. */

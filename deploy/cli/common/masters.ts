@@ -4,9 +4,9 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { isApiAddress, parseMasterList, portAbove, splitList } from "../../../shared/codec/host-port.js";
 import type { FileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
+import { isApiAddress, parseMasterList, portAbove, splitList } from "../../../shared/input/host-port.js";
 import { hasMasterSocket, masterSocketOf } from "../../server/sockets.js";
 import { configFileKeys } from "./config-file.js";
 

@@ -4,9 +4,9 @@
  */
 
 import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
-import { invalid, mismatch } from "../../../shared/codec/arguments.js";
-import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/codec/bandwidth.js";
-import { parseDuration } from "../../../shared/codec/duration.js";
+import { invalid, mismatch } from "../../../shared/input/arguments.js";
+import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/input/bandwidth.js";
+import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
 
 /** An id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */

@@ -7,9 +7,9 @@
  * replicas.
  */
 import { fileURLToPath } from "node:url";
-import { durationText } from "../../../shared/codec/duration.js";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { durationText } from "../../../shared/text/duration.js";
 import { exitCodeOf, withCluster } from "../local/cluster-life.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { ClusterFailure, Limit } from "../local/wait.js";

@@ -4,12 +4,12 @@
  */
 import { writeFileSync } from "node:fs";
 import { checkAddress } from "../../../nodehost/index.js";
-import { invalid } from "../../../shared/codec/arguments.js";
-import { splitList } from "../../../shared/codec/host-port.js";
 import { type ConfigFile, initFileText, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
 import { shownValue } from "../../../shared/config/secrets.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
+import { splitList } from "../../../shared/input/host-port.js";
 import { DEFAULT_CONFIG_FILE } from "../common/config-file.js";
 import type { Output } from "../common/output.js";
 

@@ -2,8 +2,8 @@
 
 import { readStoredObjects, readStoredWork, type StoredWork } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
 import type { Call } from "../common/call.js";

@@ -6,9 +6,9 @@
 
 import { crc32 } from "node:zlib";
 import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { readObjectLines } from "./lines.js";
 
 export class ImportFile {

@@ -1,7 +1,7 @@
 /** `object get` and `object call`. */
 
 import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/codec/arguments.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";

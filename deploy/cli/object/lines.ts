@@ -3,9 +3,9 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/codec/arguments.js";
-import { decoderFor, encodingProblem } from "../../../shared/codec/input-text.js";
 import { errorText } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
+import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
 
 /** One byte of a state or row takes up to 20 characters of JSON, and a line has up to 1.25 MiB of them. */

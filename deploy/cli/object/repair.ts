@@ -1,8 +1,8 @@
 /** `object list`, `retry`, `drop` and `remove`. They run no code of the application, which may be broken. */
 
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { isDryRun, orderCode } from "../admin/orders.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";

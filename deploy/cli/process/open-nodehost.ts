@@ -1,10 +1,10 @@
 /** Opens a NodeHost with its apps, its ports and its connection to the masters. */
 import type { NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
 import { isObjectApp } from "../../../nodehost/objects.js";
-import { withPortOf } from "../../../shared/codec/host-port.js";
 import { addressesOf, listenAddressesOf, type NodeHostConfig } from "../../../shared/config/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
+import { withPortOf } from "../../../shared/input/host-port.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { openHost, openObjectsPort } from "../../server/host.js";
 import { startHttp } from "../../server/http-server.js";

@@ -7,9 +7,9 @@
  */
 import { lookup } from "node:dns/promises";
 import { publicServer } from "../../../shared/bus/server-address.js";
-import { isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
 import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
+import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 
 /** Resolves to the address that a name has on this machine; undefined if it has none at the moment. */
 export type Resolve = (name: string) => Promise<string | undefined>;

@@ -1,12 +1,12 @@
 /** Common setup of master and NodeHost processes: environment, metrics, bus. */
 import { readFileSync } from "node:fs";
 import { type Bus, createNatsBus, type NatsBusOptions } from "../../../shared/bus/index.js";
-import { hostPortText, isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
-import { decodeText } from "../../../shared/codec/input-text.js";
 import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { hostPortText, isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
+import { decodeText } from "../../../shared/input/input-text.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";

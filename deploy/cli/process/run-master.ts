@@ -22,11 +22,11 @@ import {
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { BusStatus } from "../../../shared/bus/port.js";
-import { portAbove, withPortOf } from "../../../shared/codec/host-port.js";
 import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { portAbove, withPortOf } from "../../../shared/input/host-port.js";
 import { startHttp } from "../../server/http-server.js";
 import { type Scrapes, updateMasterMetrics } from "../../server/master-metrics.js";
 import { type Security, securityOf } from "../../server/settings.js";

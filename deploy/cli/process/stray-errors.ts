@@ -3,9 +3,9 @@
  * Node would end the process, and with it the replicas of all shards. An error of Drumline's own code still ends it.
  */
 import { fileURLToPath } from "node:url";
-import { logFieldsOf, stackOf } from "../../../shared/codec/thrown.js";
 import type { Env } from "../../../shared/env/env.js";
 import { type ErrorHandler, guardedHandler, isInHandler } from "../../../shared/env/error-tracker.js";
+import { logFieldsOf, stackOf } from "../../../shared/text/thrown.js";
 
 /** The package's compiled code, and its sources, which stack traces name when source maps are on. */
 const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]

@@ -1,7 +1,7 @@
 /** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
-import { invalid } from "../../../shared/codec/arguments.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { appWith } from "../../../shared/types/storage.js";
 import { untilCreated, type WaitFlags, waits, withWaitFlags } from "../admin/creation-wait.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "../admin/orders.js";

@@ -5,8 +5,8 @@
 import { Command, Option } from "commander";
 import type { Access } from "../../../shared/access/index.js";
 import { MasterClient } from "../../../shared/client/index.js";
-import { parseDuration } from "../../../shared/codec/duration.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
+import { parseDuration } from "../../../shared/text/duration.js";
 import { withWaitFlags } from "../admin/creation-wait.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "../admin/data.js";
 import type { KvCall, KvFlags, KvListFlags } from "../admin/kv.js";

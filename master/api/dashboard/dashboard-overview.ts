@@ -1,8 +1,8 @@
 /** The overview page of the dashboard, and the header of every page. */
 
-import { pick } from "../../../shared/codec/pick.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { Sliced } from "../../../shared/env/time-slices.js";
+import { pick } from "../../../shared/pick.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";

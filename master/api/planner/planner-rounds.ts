@@ -12,10 +12,10 @@ import {
   type PlannerInput,
   shardFromWire,
 } from "../../../shared/client/masters/index.js";
-import { durationText } from "../../../shared/codec/duration.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { inSlices, type Sliced } from "../../../shared/env/time-slices.js";
 import { errorText } from "../../../shared/errors.js";
+import { durationText } from "../../../shared/text/duration.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";

@@ -12,7 +12,7 @@
  *   would be pinned without it. A hold also ends by itself, in case this master dies; `release` tells if it has.
  */
 
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";

@@ -3,8 +3,9 @@
  * at a time. A new master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is
  * refused if the remaining voters would not have a live quorum.
  */
-import { portAbove } from "../../../shared/codec/host-port.js";
+
 import { OpError } from "../../../shared/errors.js";
+import { portAbove } from "../../../shared/input/host-port.js";
 import type { ClusterInfo, MemberProgress } from "../../../shared/types/control.js";
 import type { Build } from "../../../shared/types/features.js";
 import { MASTER_SHARD, type ReplicaId } from "../../../shared/types/ids.js";

@@ -4,8 +4,8 @@
  *
  * Invariant: the only possible copy is never given up for being slow.
  */
-import { spanText } from "../../../shared/codec/duration.js";
-import { bytesText } from "../../../shared/codec/size-text.js";
+import { spanText } from "../../../shared/text/duration.js";
+import { bytesText } from "../../../shared/text/size-text.js";
 import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { type ReaderSlot, readersOf } from "../placement/non-votings.js";

@@ -4,7 +4,7 @@
  * master's request (M5).
  */
 
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Command, Operation, ReplicaPlace } from "../../db/index.js";

@@ -2,7 +2,7 @@
  * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
  * early. progress.ts decides when such a member is given up.
  */
-import { durationText } from "../../../shared/codec/duration.js";
+import { durationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-status.js";

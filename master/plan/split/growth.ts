@@ -1,5 +1,5 @@
 /** Begins the splits that keyspaces need for their wanted number of shards, one for each keyspace at a time. */
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
 import { growthOf, type KeyspaceRecord, openSplits, slotsOf } from "../../db/index.js";

@@ -1,5 +1,5 @@
 /** Estimates how long a split pauses its shard. `npm run bench -- split` measures the real pause. */
-import { bytesText } from "../../../shared/codec/size-text.js";
+import { bytesText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 

@@ -4,7 +4,7 @@
  * placement/room.ts.
  */
 
-import { bytesText } from "../../../shared/codec/size-text.js";
+import { bytesText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import { HEAP_SHARES } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";

@@ -1,6 +1,7 @@
 /** A client for the keys of one shard of the apps `kv` or `kv-disk`. Strings are encoded as UTF-8. */
-import { type BytesInput, inputBytes } from "../../../shared/codec/input-bytes.js";
+
 import { OpError } from "../../../shared/errors.js";
+import { type BytesInput, inputBytes } from "../../../shared/input/input-bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
   decodeKvAnswer,

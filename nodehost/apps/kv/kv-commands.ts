@@ -4,7 +4,7 @@
  *
  * Invariants: no command or query throws, whatever its bytes; no value exceeds KV_VALUE_BYTES_MAX.
  */
-import { asBytes } from "../../../shared/codec/input-bytes.js";
+import { asBytes } from "../../../shared/input/input-bytes.js";
 import type { Result } from "../../rsm/index.js";
 import {
   decodeKvCommand,

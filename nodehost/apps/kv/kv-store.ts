@@ -7,7 +7,7 @@
  * Keys and values are strings with one byte per character, which need several times less memory than small byte arrays.
  */
 import { assert } from "../../../shared/assert.js";
-import { SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { SortedKeys } from "../../../shared/sorted-keys.js";
 import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 import { feedPair, type PairHash, StateHash, startPair } from "./kv-hash.js";
 

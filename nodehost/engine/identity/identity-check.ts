@@ -5,7 +5,7 @@
  * it arrives.
  */
 
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type RecallRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";

@@ -1,6 +1,7 @@
 /** The result of a rehearsal (rehearsal.ts). Its size is bounded, however much fails. */
-import { cut } from "../../../shared/codec/thrown.js";
+
 import type { RowKey } from "../../../shared/objects/order.js";
+import { cut } from "../../../shared/text/thrown.js";
 
 const FINDINGS_MAX = 100;
 const EXAMPLES_MAX = 3;

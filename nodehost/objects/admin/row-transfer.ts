@@ -3,9 +3,9 @@
  * are staged first, and the object takes them in the step that creates it, so nobody sees half of a collection.
  */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
 import { isPartName, type ObjectDefinition } from "../../../shared/objects/define.js";

@@ -3,9 +3,9 @@
  * levels and parsers. Every replica serves them.
  */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";

@@ -1,9 +1,9 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
 import { checkProvenance } from "../../../shared/client/objects/timer-transfer.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {

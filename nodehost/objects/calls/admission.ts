@@ -1,7 +1,8 @@
 /** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (rights.ts). */
-import { invalid } from "../../../shared/codec/arguments.js";
+
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { PageRequest } from "../../../shared/objects/follow.js";

@@ -1,9 +1,8 @@
 /** One shard's part of `keys`, `find` and `follow`: pages of keys, of an index, and of the rows of a collection. */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { firstOf } from "../../../shared/codec/sorted-keys.js";
 import { detailOf, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { FindRequest, FoundPage, FoundPlace } from "../../../shared/objects/find.js";
@@ -12,6 +11,7 @@ import { PAGE } from "../../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
+import { firstOf } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { isInUse } from "../run/declarations.js";

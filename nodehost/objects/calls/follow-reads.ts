@@ -4,8 +4,9 @@
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
  * follow, it learns with each page who of them must not get it. A web server that would not ask gets no shared stream.
  */
-import { invalid } from "../../../shared/codec/arguments.js";
+
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type Followed,

@@ -5,8 +5,9 @@
  * Invariant: a forwarded call has the id, the caller and the checks with which it arrived. The host's certificate may
  * name any caller and send any operation, so it must not turn the call of an object into more than that.
  */
-import { invalid } from "../../../shared/codec/arguments.js";
+
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import {
   BROWSER_MARK,
   isOperationCall,

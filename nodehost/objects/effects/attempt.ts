@@ -4,8 +4,8 @@
  */
 
 import { setMaxListeners } from "node:events";
-import { invalid } from "../../../shared/codec/arguments.js";
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";

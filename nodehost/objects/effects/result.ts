@@ -7,9 +7,8 @@
  * hold credentials.
  */
 import { types } from "node:util";
-import { invalid } from "../../../shared/codec/arguments.js";
-import { cut } from "../../../shared/codec/thrown.js";
 import type { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { isBytes, isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { intendedRefusal } from "../../../shared/objects/refusal.js";
@@ -23,6 +22,7 @@ import {
   type Plain,
   placeOf,
 } from "../../../shared/objects/value-kinds.js";
+import { cut } from "../../../shared/text/thrown.js";
 import { within } from "../run/context.js";
 import { ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";

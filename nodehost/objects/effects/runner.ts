@@ -12,9 +12,10 @@
  *
  * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
  */
-import { cut } from "../../../shared/codec/thrown.js";
+
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
+import { cut } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";

@@ -3,8 +3,8 @@
 import { type DataRoute, finders, follower } from "../../../shared/client/objects/data-calls.js";
 import { roundsWithin } from "../../../shared/client/objects/find-wait.js";
 import type { Successors } from "../../../shared/client/objects/successors.js";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { countOf } from "../../../shared/objects/collection.js";

@@ -4,8 +4,8 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { isOwnName } from "../../../shared/access/index.js";
-import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/codec/origins.js";
 import { OpError } from "../../../shared/errors.js";
+import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/input/origins.js";
 import { HttpError } from "./failure.js";
 import { METHODS } from "./request.js";
 

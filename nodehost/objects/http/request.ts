@@ -6,9 +6,9 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { invalid } from "../../../shared/codec/arguments.js";
-import { decodeText, encodingProblem } from "../../../shared/codec/input-text.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
+import { decodeText, encodingProblem } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey } from "../../../shared/objects/define.js";
 import { valueFromJson } from "../../../shared/objects/json.js";

@@ -4,7 +4,6 @@
  */
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { logFieldsOf } from "../../../shared/codec/thrown.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
 import { isUnread } from "../../../shared/env/fallback-logger.js";
@@ -19,6 +18,7 @@ import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
 import { copyValue, EXACT, encodeWith, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { placeOf } from "../../../shared/objects/value-kinds.js";
+import { logFieldsOf } from "../../../shared/text/thrown.js";
 import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import { type Declaration, type Indexed, LEFT_OUT } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";

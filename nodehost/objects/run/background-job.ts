@@ -1,6 +1,6 @@
 /** Runs a background job of a replica when it is woken or due, never twice at the same time. */
 
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ReplicaPort } from "./replica-port.js";

@@ -3,8 +3,8 @@
  * all that can be known now, because later nobody would get the error.
  */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import type { Random } from "../../../shared/env/env.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, isObjectDefinition, type ObjectDefinition, TIME_MAX_MS } from "../../../shared/objects/define.js";
 import { shown } from "../../../shared/objects/order.js";

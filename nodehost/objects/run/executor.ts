@@ -9,10 +9,10 @@
  * The commands of an object that has expired are set aside until it is gone, or its overdue work has moved the expiry.
  */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { isSlow, SLOW_RUN_MS } from "../../../shared/env/slow-calls.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";

@@ -8,11 +8,11 @@
  * on, because a host of version 0.2 shows the whole text of a task to role operate.
  */
 
-import { cut, describeThrown, stackOf } from "../../../shared/codec/thrown.js";
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
 import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
+import { cut, describeThrown, stackOf } from "../../../shared/text/thrown.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { GivenUp } from "../state/given-up.js";
 import type { Answer } from "../state/outcome.js";

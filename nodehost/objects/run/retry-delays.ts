@@ -2,7 +2,7 @@
  * The pause before a task or an effect runs again. It has jitter, so that work that has failed together does not return
  * together. A random number of 0 gives the pause without jitter, on which `TestObjects` relies.
  */
-import { backoffMs } from "../../../shared/codec/backoff.js";
+import { backoffMs } from "../../../shared/backoff.js";
 import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
 import type { Random } from "../../../shared/env/env.js";
 import type { EffectOptions } from "../../../shared/objects/definition.js";

@@ -1,8 +1,8 @@
 /** The rows of a batch of commands agree with a model, and a scan pays only for the rows that it returns. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { firstOf, type KeyRange, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { encodeRowKey } from "../../../shared/objects/order.js";
+import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import type { Stored } from "../state/stored-object.js";
 import { RowDraft } from "./row-draft.js";

@@ -3,9 +3,9 @@
  * outcome. The changes of the last command are tentative until `commit`.
  */
 
-import { KeyGaps } from "../../../shared/codec/key-gaps.js";
-import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { KeyGaps } from "../../../shared/key-gaps.js";
 import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
+import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, collectionOf, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";

@@ -7,9 +7,9 @@
  */
 
 import { crc32 as zlibCrc32 } from "node:zlib";
-import { invalid } from "../../../shared/codec/arguments.js";
 import { crc32, crc32OfWords, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { tooLate } from "../../../shared/objects/deadline.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";

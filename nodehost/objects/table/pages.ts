@@ -10,7 +10,7 @@
  * Invariants: names sort as their keys do, and have no 0. So pages sort as their first keys do. A page is made from bytes,
  * because V8 keeps the whole source of a sliced string alive, and may give a joined string two bytes per character.
  */
-import { type KeyRange, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
 /** Each change leaves a page of garbage in V8's old generation, so pages are small. */
 const PAGE_BYTES = 1_024;

@@ -1,6 +1,6 @@
 /** A table in memory whose values are strings with one character per byte. */
 
-import { firstOf, type KeyRange, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 import { type Footprint, Footprints } from "./footprint.js";
 import type { Table, TableView, ValueKind } from "./port.js";
 

@@ -1,7 +1,7 @@
 /** Accepts the messages that couriers bring to a shard, unless it is full, held or frozen. Any replica can. */
 
-import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";

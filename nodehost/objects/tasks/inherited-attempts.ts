@@ -5,7 +5,7 @@
  * A task id of the parent exists in at most one of its descendants, which give only higher ids to their own tasks. So
  * every child gets all of a batch, and takes its part.
  */
-import { invalid } from "../../../shared/codec/arguments.js";
+import { invalid } from "../../../shared/input/arguments.js";
 import { operateWith } from "../../../shared/objects/operations.js";
 import type { InheritedAttempts } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";

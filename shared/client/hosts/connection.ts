@@ -2,8 +2,8 @@
 import type { Metadata } from "@grpc/grpc-js";
 import { acceptsConnection } from "../../access/accepts-connection.js";
 import { type Access, GrpcClient, type OwnHost } from "../../access/index.js";
-import { parseHostPort } from "../../codec/host-port.js";
 import { isOpError, OpError } from "../../errors.js";
+import { parseHostPort } from "../../input/host-port.js";
 import { CALLS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
 

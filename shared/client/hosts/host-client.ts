@@ -4,8 +4,8 @@
  */
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
-import { type BytesInput, inputBytes, inputList } from "../../codec/input-bytes.js";
 import { OpError } from "../../errors.js";
+import { type BytesInput, inputBytes, inputList } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";

@@ -1,6 +1,7 @@
 /** `MasterClient.backups`: backups as operations, and the calls that copies from a backup need. */
-import { pick } from "../../codec/pick.js";
+
 import { isOpError, OpError } from "../../errors.js";
+import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";

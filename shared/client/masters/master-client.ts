@@ -3,11 +3,11 @@
  * calls, roles and errors are the same there.
  */
 import { Access, type ClientAccess } from "../../access/index.js";
-import { invalid } from "../../codec/arguments.js";
-import { isApiAddress, splitList } from "../../codec/host-port.js";
-import { pick } from "../../codec/pick.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
+import { isApiAddress, splitList } from "../../input/host-port.js";
+import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";

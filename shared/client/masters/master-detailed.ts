@@ -1,7 +1,7 @@
 /** `MasterClient.detailed`. The methods of MasterClient with the same names call these, and return a part. */
 
-import { invalid } from "../../codec/arguments.js";
-import { pick } from "../../codec/pick.js";
+import { invalid } from "../../input/arguments.js";
+import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { appWith } from "../../types/storage.js";
 import { MASTER_SERVICE } from "../../wire/index.js";

@@ -1,8 +1,8 @@
 /** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
 import { OptionCheck } from "../../access/option-check.js";
-import { invalid } from "../../codec/arguments.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { type Ask, callerName, type MasterCalls, shardIdOf } from "./index.js";

@@ -3,8 +3,8 @@
  * fields that have no effect get a warning.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
-import { invalid } from "../../codec/arguments.js";
-import { type Names, unknownFields } from "../../codec/option-names.js";
+import { invalid } from "../../input/arguments.js";
+import { type Names, unknownFields } from "../../input/option-names.js";
 import { isSafeUint } from "../../types/ids.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";

@@ -5,8 +5,8 @@
  */
 
 import { hostname, userInfo } from "node:os";
-import { invalid, mismatch } from "../../codec/arguments.js";
 import { OpError } from "../../errors.js";
+import { invalid, mismatch } from "../../input/arguments.js";
 import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 
 const HOST_PREFIX_MIN = 4;

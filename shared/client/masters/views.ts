@@ -1,6 +1,6 @@
 /** Replies of the masters as plain objects without optional fields. `--json` prints them, and a planner gets them. */
 import type { drumline } from "#gen/drumline.js";
-import { copyLeftMs } from "../../codec/size-text.js";
+import { copyLeftMs } from "../../text/size-text.js";
 import type { CopyProgress } from "../../types/control.js";
 import type { ShardPlacement } from "../../types/placement.js";
 

@@ -1,6 +1,6 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
 import { OptionCheck } from "../../access/option-check.js";
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../../input/arguments.js";
 import { checkKey } from "../../objects/define.js";
 import {
   type AmendedCounts,

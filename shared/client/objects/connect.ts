@@ -5,10 +5,10 @@
 
 import { Access, type ClientAccess, type OwnHost } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
-import { isApiAddress, splitList } from "../../codec/host-port.js";
-import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
+import { isApiAddress, splitList } from "../../input/host-port.js";
+import type { Names } from "../../input/option-names.js";
 import { CallWarnings, checkKeysOptions, type OnWarning } from "../../objects/call-warnings.js";
 import {
   checkKey,

@@ -1,5 +1,5 @@
 /** Paces a `find` that waits for an index. */
-import { backoffMs } from "../../codec/backoff.js";
+import { backoffMs } from "../../backoff.js";
 import type { Rounds } from "../../objects/find.js";
 
 const FIRST_MS = 10;

@@ -6,7 +6,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../../input/arguments.js";
 import type { ObjectCall } from "../../objects/port.js";
 
 /** A string of RFC 8941, in which a backslash escapes a quote or a backslash. */

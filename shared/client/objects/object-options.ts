@@ -1,6 +1,6 @@
 /** The options of one handle, and their checks. */
 
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../../input/arguments.js";
 import { optionsOf } from "../../objects/collection.js";
 import type { ObjectOptions } from "../../objects/definition.js";
 import type { FollowOptions } from "../../objects/follow.js";

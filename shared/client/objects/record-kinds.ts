@@ -2,8 +2,9 @@
  * The three kinds of records in an import: an object, rows that come before it, and timers that come before it. A null,
  * as databases give it, means that the field is missing.
  */
-import { invalid } from "../../codec/arguments.js";
+
 import { copyError, detailOf, isOpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { checkKey } from "../../objects/define.js";
 import type { ObjectRecord } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";

@@ -1,6 +1,7 @@
 /** The rows of collections in an export and an import. The rows of a large collection come before their object. */
-import { invalid } from "../../codec/arguments.js";
+
 import { isOpError, OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { countOf, optionsOf, type Row } from "../../objects/collection.js";
 import {

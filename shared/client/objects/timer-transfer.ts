@@ -1,5 +1,5 @@
 /** The timers in an export and an import. If an object has many, most of them come before it, in records of their own. */
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { countOf, optionsOf } from "../../objects/collection.js";
 import { TIME_MAX_MS } from "../../objects/define.js";

@@ -1,7 +1,7 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
-import { invalid } from "../../codec/arguments.js";
 import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { warnProcess } from "../../objects/call-warnings.js";
 import { checkState, TIME_MAX_MS } from "../../objects/define.js";

@@ -7,7 +7,7 @@
  */
 
 import { performance } from "node:perf_hooks";
-import { backoffMs } from "../../codec/backoff.js";
+import { backoffMs } from "../../backoff.js";
 import { hasReason, isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";

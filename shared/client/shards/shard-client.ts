@@ -10,8 +10,8 @@
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
-import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
 import type { OpError } from "../../errors.js";
+import { type BytesInput, inputBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";

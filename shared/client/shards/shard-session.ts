@@ -5,8 +5,9 @@
  * Invariant (P38): a retry uses the series of the first attempt. After one attempt with an unknown outcome, only an
  * answer makes the outcome of the proposal known. A later attempt that is certainly refused does not.
  */
-import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
+
 import { isOpError, OpError } from "../../errors.js";
+import { type BytesInput, inputBytes } from "../../input/input-bytes.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";

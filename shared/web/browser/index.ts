@@ -2,8 +2,9 @@
  * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a page, through the `attach` of
  * the application's web server. Nothing that this file imports may need Node, not even for its types.
  */
-import { invalid } from "../../codec/arguments.js";
+
 import { OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { FOLLOW_OPTIONS, startOf } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";

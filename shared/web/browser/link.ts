@@ -3,8 +3,8 @@
  * messages. When it may send, it asks for the next one, so nothing stale is left over from a lost connection.
  */
 
-import { invalid } from "../../codec/arguments.js";
-import { backoffMs } from "../../codec/backoff.js";
+import { backoffMs } from "../../backoff.js";
+import { invalid } from "../../input/arguments.js";
 import {
   Allowance,
   CLOSE_NOT_LOGGED_IN,

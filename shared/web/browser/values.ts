@@ -2,8 +2,9 @@
  * The bytes of values, for pages. shared/objects/value.ts describes the format; it needs `Buffer`, and is several times
  * as large. values.test.ts compares the two. The reader trusts its input, which comes from the page's own server.
  */
-import { invalid } from "../../codec/arguments.js";
+
 import { OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { isBytes } from "../../kinds.js";
 import * as TAG from "./tags.js";
 

@@ -6,9 +6,9 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Server } from "node:net";
 import type { Duplex } from "node:stream";
-import { invalid } from "../../codec/arguments.js";
 import { createPlainEnv } from "../../env/plain-env.js";
 import { errorText } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
 import { intercept } from "../../patches/intercept.js";
 import type { ClientFile } from "./client-file.js";
 import { Monitor, type PageStats } from "./monitor.js";

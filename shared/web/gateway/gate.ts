@@ -7,8 +7,8 @@
 import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Duplex } from "node:stream";
 import { type WebSocket, WebSocketServer } from "ws";
-import { parseOrigin } from "../../codec/origins.js";
 import { errorText } from "../../errors.js";
+import { parseOrigin } from "../../input/origins.js";
 import { isRefusal } from "../../objects/refusal.js";
 import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
 import { CLOSE, Connection, closeSocket } from "./connection.js";

@@ -1,9 +1,9 @@
 /** The options of `attach`, and their checks. */
 
 import type { IncomingMessage } from "node:http";
-import { invalid } from "../../codec/arguments.js";
-import { ORIGIN_FORM, parseOrigin } from "../../codec/origins.js";
 import type { Logger } from "../../env/env.js";
+import { invalid } from "../../input/arguments.js";
+import { ORIGIN_FORM, parseOrigin } from "../../input/origins.js";
 import { optionsOf } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
 import { shown } from "../../objects/order.js";

@@ -7,7 +7,7 @@
 "use client";
 
 import { useCallback, useMemo, useSyncExternalStore } from "react";
-import { invalid } from "../../codec/arguments.js";
+import { invalid } from "../../input/arguments.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
 import type { BrowserClient, ConnectionState } from "../browser/index.js";

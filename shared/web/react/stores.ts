@@ -5,7 +5,7 @@
  * store has read in one user's name is shown only while that user is logged in, and is dropped when another user connects.
  */
 
-import { backoffMs } from "../../codec/backoff.js";
+import { backoffMs } from "../../backoff.js";
 import type { ErrorCode } from "../../errors.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import { isRefusal } from "../../objects/refusal.js";

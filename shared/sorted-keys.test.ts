@@ -1,7 +1,7 @@
 /** Keys stay sorted during random changes, compared with a sorted array. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
+import { seededRandom } from "../nodehost/testkit/seeded-random.js";
 import { SortedKeys } from "./sorted-keys.js";
 
 test("keys are returned in order from any key on, across chunks", () => {
