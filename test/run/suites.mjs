@@ -200,10 +200,11 @@ const NODE_DEPENDENT = [
 
 /** The longest files of their suites. They start first, so that no core waits for one of them at the end. */
 const FIRST = [
-  "master/plan/",
   "deploy/cli/admin/orders.test.ts",
   "deploy/cli/cli.test.ts",
+  "master/plan/",
   "nodehost/objects/run/crash-guard.test.ts",
+  "nodehost/raft/",
   "test/chaos/growth.root.test.ts",
   "test/chaos/linear.long.test.ts",
   "test/chaos/lost-disk.root.test.ts",
@@ -234,11 +235,13 @@ const VOLUME = /^import .* from ".*\/kit\/(volume|fast-check)\.js";$/m;
 
 /** Number of files that run at the same time, for two cores: most tests wait for a part of their time. */
 const AT_ONCE = 3;
+/** Many files of test:more wait for hosts in real time, so three of them would leave a core idle. */
+const AT_ONCE_IN_MORE = 4;
 
 /** `has` selects the files of a suite. Words choose among those of `reaches`, so any file can be run with either volume. */
 const SUITES = {
   test: { has: isQuick, reaches: isPlain },
-  "test:more": { has: (path) => isInGate(path) && !isQuick(path) },
+  "test:more": { has: (path) => isInGate(path) && !isQuick(path), besideClusters: AT_ONCE_IN_MORE },
   "test:scenarios": { has: (path) => isPlain(path) && !isInGate(path) && !hasVolume(path) },
   "test:sim": { has: (path) => isIn(SIMULATORS, path), hasLongVolume: true, atOnce: 2 },
   "test:volume": { has: (path) => isPlain(path) && hasVolume(path) && !isIn(SIMULATORS, path), hasLongVolume: true },
@@ -260,7 +263,7 @@ const SUITES = {
  * time. `processes` has the files of each process. Words choose the files whose path contains one of them.
  */
 export function planOf(verb, words) {
-  const { has, reaches = has, hasLongVolume = false, atOnce } = SUITES[verb];
+  const { has, reaches = has, hasLongVolume = false, atOnce, besideClusters = AT_ONCE } = SUITES[verb];
   // The sources count, so that the output of a deleted test cannot run.
   const all = listFiles(["shared", "nodehost", "master", "deploy", "examples", "test"], ".test.ts");
   checkLists(all);
@@ -271,7 +274,7 @@ export function planOf(verb, words) {
   const groups =
     atOnce === undefined
       ? [
-          { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: AT_ONCE },
+          { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: besideClusters },
           { name: "clusters", files: files.filter((path) => isIn(CLUSTERS, path)), atOnce: 1 },
         ]
       : [{ name: verb.replace("test:", ""), files, atOnce }];
