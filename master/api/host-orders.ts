@@ -4,9 +4,9 @@
  * run ends there.
  */
 
-import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
 import type { Sliced } from "../../shared/sliced.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";

@@ -63,7 +63,6 @@ export class WorldHost {
   /** Time since which peers cannot reach this host; undefined while it is reachable. */
   isolatedMs: number | undefined;
   directoryFault = "";
-  controlLevel = CONTROL_LEVEL;
   version: string = VERSION;
   disk = {
     ...{ diskUsedBytes: 0, diskFreeBytes: 0, diskSizeBytes: 0, diskFull: false, writesPerSecond: 0 },

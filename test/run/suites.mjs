@@ -6,6 +6,7 @@
  *   test:more       the other unit tests, and the files of `GATE`
  *
  * The full run adds these parts:
+ *   test:more       again, with the machine's Node; the gate runs it with Node 24
  *   test:scenarios  the other files below test/ that have no suffix
  *   test:sim        the simulators, with their long volume
  *   test:volume     the other files without a suffix that have a long volume or take the seed of the run
@@ -30,10 +31,13 @@ const QUICK = [
   "shared/codec/",
   "shared/config/",
   "shared/env/",
+  "shared/input/",
   "shared/objects/",
   "shared/patches/",
   "shared/raft/",
   "shared/registry/",
+  "shared/sorted-keys.test.ts",
+  "shared/text/",
   "shared/web/",
   "nodehost/objects/",
   "nodehost/raft/",
@@ -143,6 +147,13 @@ const CLUSTERS = [
   "test/pack/pack.test.ts",
 ];
 
+/**
+ * The files of each of these folders share one process, unless words choose them or the volume is long. Loading and
+ * optimizing the same code for each file would take longer than most of their tests. Their code is pure, so one file
+ * cannot disturb another. They must declare their tests themselves, and no hooks such as `after` outside of a suite.
+ */
+const TOGETHER = ["master/db/", "master/detect/", "master/plan/", "nodehost/raft/"];
+
 /** The files of test:sim. */
 const SIMULATORS = [
   "test/hosts/new-objects.long.test.ts",
@@ -170,8 +181,10 @@ const NODE_DEPENDENT = [
   "nodehost/objects/state/draft.test.ts",
   "nodehost/workers/",
   "shared/codec/",
+  "shared/input/",
   "shared/objects/",
   "shared/patches/",
+  "shared/text/",
   // OpenSSL, HTTP, WebSockets
   "deploy/server/http-server.test.ts",
   "nodehost/objects/http/gateway.test.ts",
@@ -189,7 +202,9 @@ const NODE_DEPENDENT = [
 const FIRST = [
   "deploy/cli/admin/orders.test.ts",
   "deploy/cli/cli.test.ts",
+  "master/plan/",
   "nodehost/objects/run/crash-guard.test.ts",
+  "nodehost/raft/",
   "test/chaos/growth.root.test.ts",
   "test/chaos/linear.long.test.ts",
   "test/chaos/lost-disk.root.test.ts",
@@ -210,7 +225,7 @@ const FIRST = [
   "test/neighbours/",
   "test/pack/",
   "test/sim/sim.test.ts",
-  "test/system-sim/smoke-",
+  "test/system-sim/",
 ];
 
 const SUFFIXES = ["long", "root", "registry", "manual"];
@@ -220,11 +235,13 @@ const VOLUME = /^import .* from ".*\/kit\/(volume|fast-check)\.js";$/m;
 
 /** Number of files that run at the same time, for two cores: most tests wait for a part of their time. */
 const AT_ONCE = 3;
+/** Many files of test:more wait for hosts in real time, so three of them would leave a core idle. */
+const AT_ONCE_IN_MORE = 4;
 
 /** `has` selects the files of a suite. Words choose among those of `reaches`, so any file can be run with either volume. */
 const SUITES = {
   test: { has: isQuick, reaches: isPlain },
-  "test:more": { has: (path) => isInGate(path) && !isQuick(path) },
+  "test:more": { has: (path) => isInGate(path) && !isQuick(path), besideClusters: AT_ONCE_IN_MORE },
   "test:scenarios": { has: (path) => isPlain(path) && !isInGate(path) && !hasVolume(path) },
   "test:sim": { has: (path) => isIn(SIMULATORS, path), hasLongVolume: true, atOnce: 2 },
   "test:volume": { has: (path) => isPlain(path) && hasVolume(path) && !isIn(SIMULATORS, path), hasLongVolume: true },
@@ -243,10 +260,10 @@ const SUITES = {
 
 /**
  * The groups of files that a script runs. Groups run at the same time; each starts its files in order, `atOnce` at a
- * time. Words choose the files whose path contains one of them.
+ * time. `processes` has the files of each process. Words choose the files whose path contains one of them.
  */
 export function planOf(verb, words) {
-  const { has, reaches = has, hasLongVolume = false, atOnce } = SUITES[verb];
+  const { has, reaches = has, hasLongVolume = false, atOnce, besideClusters = AT_ONCE } = SUITES[verb];
   // The sources count, so that the output of a deleted test cannot run.
   const all = listFiles(["shared", "nodehost", "master", "deploy", "examples", "test"], ".test.ts");
   checkLists(all);
@@ -257,11 +274,23 @@ export function planOf(verb, words) {
   const groups =
     atOnce === undefined
       ? [
-          { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: AT_ONCE },
+          { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: besideClusters },
           { name: "clusters", files: files.filter((path) => isIn(CLUSTERS, path)), atOnce: 1 },
         ]
       : [{ name: verb.replace("test:", ""), files, atOnce }];
-  return groups.filter((group) => group.files.length > 0).map((group) => ({ ...group, hasLongVolume }));
+  const together = words.length === 0 && !hasLongVolume ? TOGETHER : [];
+  return groups
+    .filter((group) => group.files.length > 0)
+    .map((group) => ({ ...group, processes: processesOf(group.files, together), hasLongVolume }));
+}
+
+function processesOf(files, together) {
+  const processes = new Map();
+  for (const path of files) {
+    const key = together.find((folder) => path.startsWith(folder)) ?? path;
+    processes.set(key, [...(processes.get(key) ?? []), path]);
+  }
+  return [...processes.values()];
 }
 
 function isInGate(path) {
@@ -293,7 +322,7 @@ function isIn(list, path) {
 }
 
 function checkLists(paths) {
-  const entries = new Set([...QUICK, ...NOT_QUICK, ...GATE, ...CLUSTERS, ...SIMULATORS, ...NODE_DEPENDENT, ...FIRST]);
+  const entries = new Set([QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, FIRST].flat());
   const stale = [...entries].filter((entry) => !paths.some((path) => path.startsWith(entry)));
   if (stale.length > 0) throw new Failure(`no test file matches ${stale.join(", ")}; correct test/run/suites.mjs`);
 }

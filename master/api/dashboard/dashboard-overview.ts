@@ -1,7 +1,7 @@
 /** The overview page of the dashboard, and the header of every page. */
 
-import { pick } from "../../../shared/codec/pick.js";
 import type { Slicer } from "../../../shared/env/slicer.js";
+import { pick } from "../../../shared/pick.js";
 import type { Sliced } from "../../../shared/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
