@@ -229,17 +229,13 @@ export class Master {
     const masterId = `${replicaId}-${env.random.hex(4)}`;
     this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown: poke });
     this.#ingest = new Ingest({
+      ...parts,
       clock: this.clock,
       downAfterMs: timing.downMs,
       snapshotRate: () => store.view().snapshotRate,
       featureLevel: () => store.view().featureLevel,
-      env,
-      slicer,
       bus,
       deploymentId,
-      detector,
-      image,
-      dispatcher,
       leading: () => {
         const { fence } = this.loop;
         return fence === undefined || store.view().deploymentId === 0 ? undefined : fence;

@@ -299,9 +299,16 @@ export class SystemRun {
     const movesFreely = this.options.balance || short !== undefined;
     const balanceMs = movesFreely ? 2 * timing.downMs : 0;
     const startMs = world.nowMs;
+    // A master that takes over may still find a host failing by its last lapses. M7 checks that the host has earned it.
+    const leavesFailingHost = (): boolean => {
+      const { operations, history } = system.leader()?.master.store.view() ?? {};
+      const all = [...(operations?.values() ?? []), ...(history ?? [])];
+      return all.some(({ reason, createdAtMs }) => createdAtMs >= startMs && reason.includes("keeps failing"));
+    };
     await this.#until(() => {
       // Without balancing no more requests may be sent.
-      if (balanceMs === 0 && this.#sentMs > startMs) this.fail("V2: requests although nothing is to do");
+      if (balanceMs === 0 && this.#sentMs > startMs && !leavesFailingHost())
+        this.fail("V2: requests although nothing is to do");
       const quietMs = world.nowMs - Math.max(startMs, this.#sentMs);
       // The position of a nearly caught-up member may be reported only every 64 reports; a move may wait for that.
       return quietMs > balanceMs + 10 * timing.reportIntervalMs ? openOperations(this) : "V2: requests go on";
