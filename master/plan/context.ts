@@ -8,10 +8,10 @@ import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targ
 import { CurrentReports, type HostView } from "../detect/index.js";
 import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
+import { standsStill } from "./member-condition.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
 import { Copies } from "./repair/copies.js";
-import { standsStill } from "./shard-status.js";
 import type { PlanMemory, PlanView } from "./types.js";
 import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
@@ -102,7 +102,7 @@ export class PlanContext {
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
     const [shard, leader] = [db.shards.get(shardId), this.current.leaderOf(shardId)];
-    const isLed = leader !== undefined && !standsStill({ trouble: leader.info.trouble });
+    const isLed = leader !== undefined && !standsStill(leader.info);
     const isCopy = steps[step]?.kind === "catchUp" || steps[step]?.kind === "join";
     if (steps[step]?.kind === "goOnAlone" || (isCopy && isLed && shard && !this.holdOf(shard))) return false;
     return this.held(`parked.${operationId}.${step}`, config.timing.downMs);

@@ -1,4 +1,5 @@
 /** The condition of one member of a shard. shard-status.ts derives it. */
+import type { ApplyTrouble } from "../../shared/types/control.js";
 
 export type MemberCondition =
   /** The member runs, and its leader hears from it. */
@@ -25,3 +26,8 @@ export type MemberCondition =
   | "maintenance"
   /** Its state differs from the majority's (see quarantine.ts). */
   | "diverged";
+
+/** True if the member applies or serves nothing at the moment. A slow one does, and a damaged one that serves on. */
+export function standsStill({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
+  return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
+}

@@ -13,7 +13,7 @@ import { type Membership, quorumSize, type Role } from "../../shared/types/membe
 import { compareMembership, type Operation, type ShardRecord, targetOf } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import type { MemberCondition } from "./member-condition.js";
+import { type MemberCondition, standsStill } from "./member-condition.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
 import { setbackOf } from "./repair/progress.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
@@ -233,11 +233,6 @@ function isOverdue({ ctx, leader }: Around, hostId: HostId, info: ClusterInfo, t
   if (!ctx.held(`stalled.${info.shardId}.${info.replicaId}`, ctx.view.config.timing.downMs)) return false;
   ctx.noteSick(hostId);
   return true;
-}
-
-/** True if the member applies or serves nothing at the moment. A slow one does, and a damaged one that serves on. */
-export function standsStill({ trouble }: Pick<MemberFacts, "trouble">): boolean {
-  return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
 }
 
 /** True if the member is within `catchUpEntries` of the leader's commit index. */

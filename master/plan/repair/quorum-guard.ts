@@ -5,7 +5,8 @@
  * decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import { type ShardFacts, standsStill } from "../shard-status.js";
+import { standsStill } from "../member-condition.js";
+import type { ShardFacts } from "../shard-status.js";
 import type { GuardObstacle, GuardWait } from "../waits.js";
 
 export type MembershipStep =

@@ -12,7 +12,8 @@
 import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
-import { type MemberFacts, type ShardFacts, standsStill } from "../shard-status.js";
+import { standsStill } from "../member-condition.js";
+import type { MemberFacts, ShardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 

@@ -23,31 +23,33 @@ interface Row extends Record<Writer, Accepts> {
   readonly takesEntries: boolean;
 }
 
-function row(cause: RefusalCause, objects: Accepts, others: Accepts, handover: Handover, takesEntries = true): Row {
+type Cells = [RefusalCause, Accepts, Accepts, Handover, boolean];
+
+function row([cause, objects, others, handover, takesEntries]: Cells): Row {
   return { cause, objects, others, handover, takesEntries };
 }
 
 // biome-ignore format: the columns are aligned
 export const SHORTAGES = {
-  //                    cause     objects      others       handover  takes entries
+  //                     cause     objects      others       handover  takes entries
   // The replica keeps more than its share of a long log, or far more.
-  fillsLog:         row("log",    "nothing",   "nothing",   "never"),
-  overfillsLog:     row("log",    "nothing",   "nothing",   "never",  false),
+  fillsLog:         row(["log",    "nothing",   "nothing",   "never",  true]),
+  overfillsLog:     row(["log",    "nothing",   "nothing",   "never",  false]),
   // The disk of the log has space only for terms and votes.
-  logFull:          row("disk",   "nothing",   "nothing",   "atOnce", false),
+  logFull:          row(["disk",   "nothing",   "nothing",   "atOnce", false]),
   // On any member with data. Only Drumline's own machines in memory have these two.
-  heapFull:         row("heap",   "deletions", "deletions", "never"),
-  memoryFull:       row("memory", "deletions", "deletions", "never"),
+  heapFull:         row(["heap",   "deletions", "deletions", "never",  true]),
+  memoryFull:       row(["memory", "deletions", "deletions", "never",  true]),
   // The log has space only for the entries under way.
-  logShort:         row("disk",   "deletions", "nothing",   "atOnce"),
+  logShort:         row(["disk",   "deletions", "nothing",   "atOnce", true]),
   // The host lives on the reserve of its disk, and the file of the machine has no free pages.
-  onReserve:        row("disk",   "deletions", "all",       "paced"),
+  onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
   // The replica fills the log, because the disk has no space for its snapshot.
-  snapshotRefused:  row("disk",   "deletions", "nothing",   "atOnce"),
+  snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),
   // The log is long although little of it is needed: compaction does not keep up.
-  logCrowded:       row("log",    "nothing",   "nothing",   "never"),
+  logCrowded:       row(["log",    "nothing",   "nothing",   "never",  true]),
   // The state machine, or the snapshot that it needs, has no space.
-  stateStuck:       row("disk",   "nothing",   "nothing",   "atOnce"),
+  stateStuck:       row(["disk",   "nothing",   "nothing",   "atOnce", true]),
 } as const;
 
 export type Shortage = keyof typeof SHORTAGES;

@@ -221,7 +221,7 @@ export class Capacity {
       case "memoryFull":
         return defined(this.heap.fullOf(replica), "a full heap").error;
       case "stateStuck":
-        return cannotFollowError(replica);
+        return replica.cannotFollowError();
       default:
         return new OpError("DL_ERR_DISK_FULL");
     }
@@ -245,10 +245,6 @@ export class Capacity {
       logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is free space");
     else logger.info({}, "the disk has free space again: writes resume");
   }
-}
-
-export function cannotFollowError({ shardId, replicaId }: Replica): OpError {
-  return new OpError("DL_ERR_DISK_FULL", `shard ${shardId} replica ${replicaId} cannot follow its shard`);
 }
 
 function underWayError(): OpError {
