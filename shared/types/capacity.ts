@@ -30,6 +30,14 @@ export interface ShardCapacity {
   wait(resume: () => boolean): void;
 }
 
+/** Writes up to this size pass larger ones that are held back. */
+export const SMALL_WRITE_BYTES = 64 * 1024;
+
+/** For a write that finds no room, and does not wait for it. */
+export function underWayError(): OpError {
+  return new OpError("DL_ERR_SYSTEM_BUSY", "the writes under way would not fit into the heap of this host");
+}
+
 /** For objects without a host. */
 export const UNLIMITED: ShardCapacity = {
   accepts: () => "all",

@@ -15,6 +15,7 @@ import {
   HAS_FREE_PAGES,
   ONLY_DELETES,
   type ShardCapacity,
+  underWayError,
   type WriteRefusal,
 } from "../../../shared/types/capacity.js";
 import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
@@ -149,7 +150,7 @@ export class Capacity {
     return passes ? undefined : this.#refuse(replica, answer);
   }
 
-  /** Counts a request as under way, or returns the error if too much is. Objects have waited for room before they ran. */
+  /** Counts a request as under way, or returns the error if too much is. Objects have asked `hasRoom` before. */
   reserve(
     replica: Replica,
     request: RequestState,
@@ -245,10 +246,6 @@ export class Capacity {
       logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is free space");
     else logger.info({}, "the disk has free space again: writes resume");
   }
-}
-
-function underWayError(): OpError {
-  return new OpError("DL_ERR_SYSTEM_BUSY", "the writes under way would not fit into the heap of this host");
 }
 
 const NO_MACHINE: DeletingMachine = {};

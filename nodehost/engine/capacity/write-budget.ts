@@ -5,10 +5,10 @@
  * A replica may have as much under way as is still free, so the largest users are held back first. Small writes of a
  * replica that has little under way pass until twice the budget is used.
  */
+import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { Replica } from "../replica.js";
 import type { RequestState } from "../requests/requests.js";
 
-const SMALL_BYTES = 64 * 1024;
 /** Smaller requests are not counted, which saves a listener for each. requests/admission.ts bounds their number. */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
@@ -39,7 +39,7 @@ export class WriteBudget {
     const { writeBytesMax } = this.#source;
     // A request that has timed out is no longer counted, but its entry may still be applied.
     const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
-    return own + bytes <= SMALL_BYTES ? this.#bytes < 2 * writeBytesMax : own < writeBytesMax - this.#bytes;
+    return own + bytes <= SMALL_WRITE_BYTES ? this.#bytes < 2 * writeBytesMax : own < writeBytesMax - this.#bytes;
   }
 
   /** Counts the bytes until the request ends. */

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
+import { SMALL_WRITE_BYTES, UNLIMITED } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
+import { commit, type ReplicaPort } from "./replica-port.js";
 
 test("commands are refused before they run, and run again once the log has room", async () => {
   let runs = 0;
@@ -40,4 +42,13 @@ test("commands wait for room among the writes under way, in their order and with
   assert.equal(shards.resume?.(), true);
   assert.deepEqual(await shards.world.until(lengths), [1, 2]);
   assert.equal(shards.resume?.(), false);
+});
+
+test("a large entry of another kind is refused while there is no room, and a small one passes", async () => {
+  const propose: ReplicaPort["propose"] = (_entry, _timeoutMs, settled) =>
+    settled({ code: "completed", index: 1, result: { value: 0 } });
+  const replica = { capacity: { ...UNLIMITED, hasRoom: () => false }, propose } as unknown as ReplicaPort;
+  await commit(replica, new Uint8Array(SMALL_WRITE_BYTES));
+  const busy = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected" };
+  await assert.rejects(commit(replica, new Uint8Array(SMALL_WRITE_BYTES + 1)), busy);
 });

@@ -3,7 +3,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
-import type { ShardCapacity } from "../../../shared/types/capacity.js";
+import { type ShardCapacity, SMALL_WRITE_BYTES, underWayError } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
@@ -97,12 +97,13 @@ export function appliedOf({ result, error }: RequestResult): Result | OpError {
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
-/** Resolves when the entry is applied. */
+/** Resolves when the entry is applied. A large one, such as a page of an import, needs room among the writes under way. */
 export async function commit(
   replica: ReplicaPort,
   entry: Uint8Array,
   timeoutMs = OWN_REQUEST.timeoutMs,
 ): Promise<Result> {
+  if (entry.length > SMALL_WRITE_BYTES && !replica.capacity.hasRoom(entry.length)) throw underWayError();
   const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;
