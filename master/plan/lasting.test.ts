@@ -334,3 +334,43 @@ test("a host that answers without NATS loses a member that its leader misses, bu
   assert.equal(isLeaving(), false);
   assert.ok(runWith(world, [answer], D, isLeaving) <= D);
 });
+
+const standing = (replica: WorldReplica): void => void Object.assign(replica, { copiedBytes: 100, match: 0 });
+
+test("the host of a wiped voter takes the copy when the only spare gets no further", () => {
+  const world = ready(4, 1);
+  const [wiped = 0] = votersOf(world);
+  world.kill(wiped);
+  world.start(wiped, true);
+  const target = firstTarget(world, standing);
+  runWith(world, [target.fault], D);
+  assert.ok(runWith(world, [target.fault], 6 * D, () => world.whole) <= 6 * D);
+  assert.deepEqual([holds(world, wiped), holds(world, target.host())], [true, false]);
+});
+
+test("when the copies to two hosts have failed, another leader sends the next one", () => {
+  const world = ready(7, 1);
+  const shard = world.shards.get(1) ?? assert.fail();
+  const sender = shard.leader;
+  const [, lost = ""] = [...shard.membership.voters].find(([replicaId]) => replicaId !== sender) ?? [];
+  world.kill(numberOf(lost));
+  const thinLeader = (): void => {
+    const found = newcomer(world);
+    if (found !== undefined && shard.leader === sender) standing(found.replica);
+  };
+  assert.ok(runWith(world, [thinLeader], 12 * D, () => world.whole && !holds(world, numberOf(lost))) <= 12 * D);
+  assert.equal(world.state.history.filter(({ state }) => state === "failed").length, 2);
+});
+
+test("a replica that only its leader's report shows as stalled is replaced at the first attempt", () => {
+  const world = ready(4, 1);
+  const { membership, leader } = world.shards.get(1) ?? assert.fail();
+  const [replicaId = 0, hostId = ""] = [...membership.voters].find(([id]) => id !== leader) ?? [];
+  const replica = world.hosts.get(hostId)?.replica(1, replicaId) ?? assert.fail();
+  replica.trouble = { kind: "stuck", index: 1, lastIndex: 1, canRestart: false };
+  assert.ok(runWith(world, [], 3 * D, () => !holds(world, numberOf(hostId))) <= 3 * D);
+  assert.deepEqual(
+    opened(world).map(({ operation }) => operation),
+    ["replace"],
+  );
+});

@@ -229,8 +229,11 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 function isOverdue({ ctx, leader }: Around, hostId: HostId, info: ClusterInfo, trouble: ApplyTrouble): boolean {
   const { kind, servesOn } = trouble;
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
+  const key = `stalled.${info.shardId}.${info.replicaId}`;
+  // Only a leader's report may show that it is at fault, and each change of the members leaves a pass without one.
+  if (kind === "stuck" && leader === undefined && ctx.remembers(key)) ctx.since(key);
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
-  if (!ctx.held(`stalled.${info.shardId}.${info.replicaId}`, ctx.view.config.timing.downMs)) return false;
+  if (!ctx.held(key, ctx.view.config.timing.downMs)) return false;
   ctx.noteSick(hostId);
   return true;
 }

@@ -120,10 +120,13 @@ test("without a spare host, stalled replicas are restarted, one at a time", asyn
 });
 
 test("a stalled replica that the quorum needs is not restarted, and no recovery is called for", async () => {
-  const { run, world, first, second, plan, shown, sickness, write, assertSafe } = await begun({ hosts: 3 });
+  const { run, system, world, first, second, plan, shown, sickness, write, assertSafe } = await begun({ hosts: 3 });
   sickness(first).updateMs = HANGS;
   write("1");
   await world.run(1_000);
+  // A lost voter would come first, and the stalled one would not be considered at all.
+  const maintenance = { hostId: system.hostIdOf(second), untilMs: world.wallClockMs + 60_000, reason: "", atMs: 0 };
+  void system.leader()?.master.store.propose({ kind: "setMaintenance", ...maintenance });
   run.kill(second);
   await world.run(40_000);
   assert.equal(sickness(first).created, 1);

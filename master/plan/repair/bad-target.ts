@@ -10,7 +10,7 @@ import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { type ReaderSlot, readersOf } from "../placement/non-votings.js";
 import { placeReplica } from "../placement/placement.js";
-import { hasLostData, hostsHolding, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { crashedBy } from "./crash-spread.js";
 import { setbackOf } from "./progress.js";
 
@@ -39,14 +39,18 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }
 
+/** A member without data can be removed first, and its host can then take the copy. */
+export function canTakeItsPlace(ctx: PlanContext, old: MemberFacts | undefined): boolean {
+  return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";
+}
+
 /** `isChoosy`: the copy would end some time, so a host to which one has lately failed is no alternative. */
 function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation, isChoosy: boolean): boolean {
   const { shardId, spec } = facts.shard;
   const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
   const old = facts.members.find(({ replicaId }) => replicaId === targetOf(operation, "remove")?.replicaId);
-  // A member without data can be removed first, and its host can then take the copy.
-  if (!isChoosy && old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up") return true;
+  if (!isChoosy && canTakeItsPlace(ctx, old)) return true;
   const [taken, staying] = [hostsHolding(ctx, facts), stayingHosts(facts, old)];
   const placement = placeReplica(ctx, {
     shardId,

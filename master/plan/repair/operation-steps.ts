@@ -36,6 +36,9 @@ export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   handOver: "thawing the new shards, and retiring the old one",
 };
 
+/** After this many failed operations in a row, the leader of the shard is suspected as well. */
+const SENDER_FAILURES = 2;
+
 interface RunningOperation {
   readonly ctx: PlanContext;
   readonly facts: ShardFacts;
@@ -173,7 +176,7 @@ function inTrouble(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPla
 }
 
 function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined): End | undefined {
-  const { facts, operation } = running;
+  const { ctx, facts, operation } = running;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
@@ -184,6 +187,10 @@ function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined)
   if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
+  // The waits before a promotion begin again whenever the new replica falls behind, which it may keep doing.
+  const isPromoting = operation.steps[operation.step]?.kind === "promote";
+  if (isPromoting && ctx.held(`promoting.${operation.operationId}`, 2 * ctx.view.config.progressMs))
+    return { state: "failed", note: "the new replica does not stay live long enough to be promoted" };
   // A move has no time limit, and so must not keep a repair waiting. The repair takes over its copy.
   const unwell = facts.voters.find((m) => m.leaving && (m.unsound !== undefined || m.trouble !== undefined));
   if (unwell !== undefined)
@@ -334,6 +341,17 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation):
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
+/** When copies keep failing, the cause may be their sender. So each further one comes from another leader, if possible. */
+function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
+  const term = facts.leader?.info.term ?? 0;
+  const key = `sender.${operation.operationId}`;
+  if ((facts.shard.failure?.count ?? 0) < SENDER_FAILURES || ctx.lowest(key, term) < term) return undefined;
+  const fits = (): boolean => true;
+  if (!hasSuccessor(ctx, facts, fits) || ctx.held(`${key}.waits`, ctx.view.config.retryMs * 4)) return undefined;
+  const { actions } = handOver(ctx, facts, "the copies of this leader keep failing", fits);
+  return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
+}
+
 function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { ctx, facts, doing } = running;
   if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
@@ -345,7 +363,7 @@ function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
-  const first = witness ? undefined : handOverBeforeCopy(running);
+  const first = witness ? undefined : (handOverBeforeCopy(running) ?? changeSender(running));
   if (first !== undefined) return first;
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }

@@ -56,7 +56,9 @@ export function setbackOf(ctx: PlanContext, follower: Follower): Setback | undef
   // The time of a copy runs from its first bytes, which may be log entries.
   const doneBytes = copy !== undefined ? sentBytes : sentBytes === 0 ? (sizeBytes * match) / Math.max(1, commit) : 0;
   const elapsedMs = doneBytes === 0 ? 0 : ctx.nowMs - ctx.since(`began.${key}`);
-  if (forMs >= limitMs + loadMs) return { kind: "stands", forMs };
+  // Bytes count as sent when they enter the buffers of the line. If the sender's own line is thin, every target seems to stand.
+  const patience = sentBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1;
+  if (forMs >= patience * limitMs + loadMs) return { kind: "stands", forMs };
   if (isLoading || elapsedMs < limitMs) return undefined;
   const bytesPerSecond = (1_000 * doneBytes) / elapsedMs;
   const othersPerSecond = speedElsewhere(ctx, hostId);

@@ -22,6 +22,7 @@ import {
 } from "../placement/placement.js";
 import { hostsHolding, isExpendable, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { finding, NO_WAITS, type Wait } from "../waits.js";
+import { canTakeItsPlace } from "./bad-target.js";
 import { crashedBy } from "./crash-spread.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
@@ -192,6 +193,10 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
       isUrgent: !isPatient,
       avoid: failure?.hostId ?? "",
     });
+    // The only other host has just failed as a target, so that of a voter without data is the better choice.
+    const isRepeated = "place" in placement && placement.place.hostId === failure?.hostId;
+    if (isRepeated && old !== undefined && canTakeItsPlace(ctx, victim) && makesRoom(facts, victim))
+      return { kind: "remove", steps: [step("remove", old)] };
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (!placement.temporary && victim?.trouble !== undefined && victim.trouble.kind !== "damaged") {
       const { action, wait } = restartInPlace(ctx, facts, victim);

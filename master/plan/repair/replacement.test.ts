@@ -240,3 +240,28 @@ test("a move ends when its target reports, but never starts the replica", () => 
   assert.ok(world.runUntil(() => !world.state.operations.has(operationId), CONFIG.progressMs + 2_000));
   assert.match(world.state.history.at(-1)?.note ?? "", /has got no further/);
 });
+
+test("a move fails if its new replica is never live long enough to be promoted", () => {
+  const world = ready();
+  const [from = ""] = followers(world);
+  open(world, "move", from);
+  const operation = reach(world, "promote");
+  const { operationId } = operation;
+  // The planner needs a moment to learn whether a voter without NATS still runs.
+  world.host(Number(from.slice(1))).linked = false;
+  world.lose = (what) => what === "request";
+  world.run(TIMING.suspectMs + 500);
+  world.lose = () => false;
+  const { hostId } = targetOf(operation, "join") ?? assert.fail();
+  const [replica = assert.fail()] = world.replicasOn(world.host(Number(hostId.slice(1))));
+  for (
+    let passedMs = 0;
+    passedMs < 3 * CONFIG.progressMs && world.state.operations.has(operationId);
+    passedMs += 1_000
+  ) {
+    if (passedMs % 2_000 === 0) replica.behindMs = 1_000;
+    else delete replica.behindMs;
+    world.run(1_000);
+  }
+  assert.match(world.state.history.find((one) => one.operationId === operationId)?.note ?? "", /does not stay live/);
+});
