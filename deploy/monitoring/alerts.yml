@@ -259,7 +259,7 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes because its disk is full"
+          summary: "The disk of {{ $labels.instance }} is full"
           runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineHeapNearlyFull
         expr: max_over_time(drumline_heap_live_ratio[5m]) >= 0.7

@@ -21,7 +21,7 @@ export interface NodeHostState {
   readonly durableSequence: number;
   /** Empty, or the error code and reason why no replica in this directory may run: it is outdated or used twice. */
   readonly directoryFault: string;
-  /** True while writes are refused because the log's disk is full. */
+  /** True while the disk is full but for its reserve. `refusal` of each replica says what that means for its writes. */
   readonly diskFull: boolean;
   readonly transport: ReturnType<Transport["stats"]>;
 }

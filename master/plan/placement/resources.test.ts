@@ -15,7 +15,7 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
     [{}, ""],
     [{ diskFreeBytes: 4.5 * GIB }, "disk nearly full: 4 % free"],
     [{ diskFreeBytes: 0 }, "disk full"],
-    [{ diskFull: true }, "disk full: writes are refused"],
+    [{ diskFull: true }, "disk full: only its reserve is left"],
     // The host could not measure its disk.
     [{ diskFreeBytes: 0, diskSizeBytes: 0 }, ""],
   ];

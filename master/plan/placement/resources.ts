@@ -61,7 +61,7 @@ function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge 
   const { diskFull: isFull, diskUsedBytes, replicas } = load;
   const isHigh = usedBytes > DISK_SHARES.relief * limitBytes;
   const high = isHigh ? `disk nearly full: ${Math.floor((100 * freeBytes) / sizeBytes)} % free` : "";
-  const warning = isFull ? "disk full: writes are refused" : freeBytes === 0 ? "disk full" : high;
+  const warning = isFull ? "disk full: only its reserve is left" : freeBytes === 0 ? "disk full" : high;
   const overheadBytes = diskUsedBytes / Math.max(1, replicas);
   return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isFull, warning };
 }

@@ -72,7 +72,7 @@ export class Capacity {
       replica: (shardId) => replicas.get(shardId),
     });
     this.shrinker = new LogShrinker({ env, logDb, running: (key) => this.#log.running(key) });
-    this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while writes are refused because the disk is full");
+    this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while the disk is full but for its reserve");
     this.#diskGauge.set(0);
     this.#held = env.metrics.counter("drumline_writes_held_total", "Times that a write found too many bytes under way");
   }
@@ -242,8 +242,7 @@ export class Capacity {
     const { logger } = this.#parts.env;
     this.#wasDiskFull = isDiskFull;
     this.#diskGauge.set(Number(isDiskFull));
-    if (isDiskFull)
-      logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is free space");
+    if (isDiskFull) logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes that need space are refused");
     else logger.info({}, "the disk has free space again: writes resume");
   }
 }
