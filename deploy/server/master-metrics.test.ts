@@ -24,6 +24,10 @@ function masterOf(world: World, lastPlan?: Plan): Master {
 test("a full disk is counted by the next scrape, as the shard that it stops is at once", async () => {
   const world = World.ready(3, [{}]);
   for (const host of world.hosts.values()) Object.assign(host.disk, { diskSizeBytes: 1e9, diskFull: true });
+  for (const host of world.hosts.values()) {
+    for (const replica of world.replicasOn(host))
+      replica.refusal = { accepts: "deletions", cause: "disk", peerId: "", takesEntries: true };
+  }
   const lastPlan = world.step();
   const master = masterOf(world, lastPlan);
   const values = new Map<string, number>();

@@ -18,6 +18,7 @@ import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js
 import { AbandonedMachines } from "./abandoned-machines.js";
 import { ApplyWatch } from "./apply-watch.js";
 import { Capacity } from "./capacity/capacity.js";
+import type { CapacityParts, HostedReplica } from "./capacity/ports.js";
 import { ClientDelay } from "./common/client-delay.js";
 import { ELECTION_TICKS } from "./common/config.js";
 import { LeaderlessShards } from "./common/leaderless.js";
@@ -114,7 +115,7 @@ export class Engine {
     };
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
-    const giveUp = (replica: Replica, error: OpError): void => void this.#giveUp(replica, error);
+    const giveUp: CapacityParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
     this.capacity = new Capacity({
       env,
       logDb,
@@ -241,7 +242,7 @@ export class Engine {
   }
 
   /** Frees the heap, or ends the copy, at once. The masters learn of the fault, and remove the member and its data. */
-  async #giveUp({ shardId, replicaId, app }: Replica, error: OpError): Promise<void> {
+  async #giveUp({ shardId, replicaId, app }: HostedReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // A state machine that fails to close is stopped all the same.
     await this.stopReplica(shardId, replicaId).catch(() => {});

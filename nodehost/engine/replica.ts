@@ -19,7 +19,7 @@ import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
-import type { Answer } from "./capacity/answer.js";
+import type { Capacity } from "./capacity/capacity.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -49,7 +49,7 @@ export interface ReplicaParts {
 export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
   readonly handovers: Handovers;
-  readonly capacity: CapacityPort;
+  readonly capacity: Capacity;
   /** Adds the replica to the next turn. */
   ready(replica: Replica): void;
   /**
@@ -57,22 +57,6 @@ export interface TurnPorts extends ReplicaPorts {
    * replaced the whole membership.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void;
-}
-
-type Check = (
-  replica: Replica,
-  request: RequestState,
-  type: EntryType,
-  commands: readonly Uint8Array[],
-) => OpError | undefined;
-
-/** Says whether a replica may write; see capacity/capacity.ts. */
-interface CapacityPort {
-  answerOf(replica: Replica): Answer;
-  refusalOf(replica: Replica): WriteRefusal | undefined;
-  whyLogGrows(replica: Replica): string;
-  readonly check: Check;
-  readonly reserve: Check;
 }
 
 /** Passes heartbeats and expired deadlines to the core; see heartbeats.ts. */

@@ -20,13 +20,13 @@ import {
 } from "../../../shared/types/capacity.js";
 import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
-import type { Replica, TurnPorts } from "../replica.js";
 import type { RequestState } from "../requests/requests.js";
 import { type Answer, answerOf, SHORTAGES, type Shortage, type Writer } from "./answer.js";
 import { CopyRoom } from "./copy-room.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
+import type { CapacityParts, HostedReplica } from "./ports.js";
 import { WriteBudget } from "./write-budget.js";
 
 /**
@@ -36,12 +36,6 @@ import { WriteBudget } from "./write-budget.js";
 const HANDOVER_PAUSE = 5;
 /** The first entry of a leader's term is always accepted, because nothing can be committed or read without it. */
 const FIRST_ENTRY_BYTES_MAX = 4096;
-
-export interface CapacityParts extends Pick<TurnPorts, "env" | "logDb" | "wal" | "transport" | "handovers"> {
-  readonly replicas: ReadonlyMap<ShardId, Replica>;
-  /** Stops a new replica that does not fit, and reports it with this error as its fault. */
-  readonly giveUp: (replica: Replica, error: OpError) => void;
-}
 
 export class Capacity {
   readonly heap: HeapMonitor;
@@ -55,7 +49,7 @@ export class Capacity {
   #wasDiskFull = false;
   #reserve: ReserveState = "whole";
   /** The replicas that have refused a write of objects since the disk is full, and the time of their next handover. */
-  readonly #refusing = new Map<Replica, TimeMs>();
+  readonly #refusing = new Map<HostedReplica, TimeMs>();
   /** The last error of that kind is reused, because every waiting task asks again and again. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
@@ -105,7 +99,7 @@ export class Capacity {
     this.writes.wake();
   }
 
-  answerOf(replica: Replica, writer = writerOf(replica)): Answer {
+  answerOf(replica: HostedReplica, writer = writerOf(replica)): Answer {
     const shortages = this.#shortagesOf(replica);
     return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
@@ -122,7 +116,7 @@ export class Capacity {
   }
 
   /** For reports. Undefined if the replica accepts all writes. */
-  refusalOf(replica: Replica): WriteRefusal | undefined {
+  refusalOf(replica: HostedReplica): WriteRefusal | undefined {
     const answer = this.answerOf(replica);
     if (answer.accepts === "all") return undefined;
     const { accepts, shortage, takesEntries } = answer;
@@ -131,13 +125,13 @@ export class Capacity {
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  whyLogGrows(replica: Replica): string {
+  whyLogGrows(replica: HostedReplica): string {
     return this.#log.why(replica);
   }
 
   /** The error for a request, or undefined if it may be proposed. */
   check(
-    replica: Replica,
+    replica: HostedReplica,
     request: RequestState,
     type: EntryType,
     commands: readonly Uint8Array[],
@@ -152,7 +146,7 @@ export class Capacity {
 
   /** Counts a request as under way, or returns the error if too much is. Objects have asked `hasRoom` before. */
   reserve(
-    replica: Replica,
+    replica: HostedReplica,
     request: RequestState,
     type: EntryType,
     commands: readonly Uint8Array[],
@@ -165,14 +159,14 @@ export class Capacity {
     return undefined;
   }
 
-  #hasRoom(replica: Replica, bytes: number): boolean {
+  #hasRoom(replica: HostedReplica, bytes: number): boolean {
     const hasRoom = this.writes.hasRoom(replica, bytes);
     if (!hasRoom) this.#held.add(1);
     return hasRoom;
   }
 
   /** Returns the error for a write that the answer does not accept. A leader looks for a voter with room. */
-  #refuse(replica: Replica, answer: Answer): OpError {
+  #refuse(replica: HostedReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
     assert(answer.accepts !== "all", "a refused write has a shortage");
     if (answer.accepts === "nothing" || SHORTAGES[answer.shortage].cause !== "disk") {
@@ -197,7 +191,7 @@ export class Capacity {
   }
 
   /** Runs for every proposal, so it allocates nothing while there is no shortage. */
-  #shortagesOf(replica: Replica): readonly Shortage[] {
+  #shortagesOf(replica: HostedReplica): readonly Shortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
     if (room !== "ample") shortages = pushed(shortages, room === "none" ? "logFull" : "logShort");
@@ -207,12 +201,12 @@ export class Capacity {
     return full === undefined ? shortages : pushed(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
   }
 
-  #needsReserve(replica: Replica): boolean {
+  #needsReserve(replica: HostedReplica): boolean {
     const hasFreePages = machineOf(replica)[HAS_FREE_PAGES]?.();
     return hasFreePages !== undefined && (this.#reserve === "low" || !hasFreePages);
   }
 
-  #errorOf(replica: Replica, shortage: Shortage): OpError {
+  #errorOf(replica: HostedReplica, shortage: Shortage): OpError {
     switch (shortage) {
       case "fillsLog":
       case "overfillsLog":
@@ -228,7 +222,7 @@ export class Capacity {
     }
   }
 
-  #onlyDeletionsError({ shardId }: Replica): OpError {
+  #onlyDeletionsError({ shardId }: HostedReplica): OpError {
     if (this.#onlyDeletions?.shardId !== shardId) {
       const what = `shard ${shardId} takes only commands that delete rows or remove objects, and add nothing`;
       this.#onlyDeletions = { shardId, error: new OpError("DL_ERR_DISK_FULL", what) };
@@ -249,15 +243,15 @@ export class Capacity {
 
 const NO_MACHINE: DeletingMachine = {};
 
-function machineOf({ rsm }: Replica): DeletingMachine {
+function machineOf({ rsm }: HostedReplica): DeletingMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
-function writerOf(replica: Replica): Writer {
+function writerOf(replica: HostedReplica): Writer {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }
 
-function addsData(replica: Replica, commands: readonly Uint8Array[]): boolean {
+function addsData(replica: HostedReplica, commands: readonly Uint8Array[]): boolean {
   const machine = machineOf(replica);
   return commands.some((command) => machine[ONLY_DELETES]?.(command) === false);
 }

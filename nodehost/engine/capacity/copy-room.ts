@@ -7,20 +7,20 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { bytesText } from "../../../shared/text/size-text.js";
-import type { Replica } from "../replica.js";
+import type { HostedReplica } from "./ports.js";
 
 /** What a copy leaves for the log and for clients, unless the copy itself is smaller. */
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
 export class CopyRoom {
-  readonly #giveUp: (replica: Replica, error: OpError) => void;
+  readonly #giveUp: (replica: HostedReplica, error: OpError) => void;
   /** What each copy will still write. A machine on disk writes its state once more when it restores the snapshot. */
-  readonly #owedBytes = new Map<Replica, number>();
+  readonly #owedBytes = new Map<HostedReplica, number>();
   /** The room at the last look at the disk, without what has arrived since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
   /** `giveUp` stops a replica, and reports it with this error as its fault. */
-  constructor(giveUp: (replica: Replica, error: OpError) => void) {
+  constructor(giveUp: (replica: HostedReplica, error: OpError) => void) {
     this.#giveUp = giveUp;
   }
 
@@ -32,7 +32,11 @@ export class CopyRoom {
   }
 
   /** Yields the same chunks, or throws DL_ERR_DISK_FULL before one that does not fit. `sizeBytes` is 0 if unknown. */
-  async *checked(replica: Replica, sizeBytes: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *checked(
+    replica: HostedReplica,
+    sizeBytes: number,
+    chunks: AsyncIterable<Uint8Array>,
+  ): AsyncGenerator<Uint8Array> {
     let receivedBytes = 0;
     for await (const chunk of chunks) {
       receivedBytes += chunk.length;
@@ -43,7 +47,7 @@ export class CopyRoom {
     }
   }
 
-  #check(replica: Replica, sizeBytes: number, receivedBytes: number): void {
+  #check(replica: HostedReplica, sizeBytes: number, receivedBytes: number): void {
     this.#owedBytes.set(replica, sizeBytes - receivedBytes + (replica.rsm.onDisk ? sizeBytes : 0));
     let neededBytes = Math.min(MARGIN_BYTES, sizeBytes);
     for (const bytes of this.#owedBytes.values()) neededBytes += bytes;

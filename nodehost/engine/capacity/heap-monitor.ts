@@ -16,7 +16,7 @@ import { type DecodedCache, HEAP_SHARES, type HeapUser, heapText, MEMORY_USE } f
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
-import type { Replica, TurnPorts } from "../replica.js";
+import type { CapacityParts, HostedReplica } from "./ports.js";
 import { ProcessMemory } from "./process-memory.js";
 
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
@@ -82,11 +82,7 @@ export interface FullHost {
   readonly error: OpError;
 }
 
-export interface HeapMonitorParts extends Pick<TurnPorts, "env" | "transport"> {
-  readonly replicas: ReadonlyMap<ShardId, Replica>;
-  /** Stops a new replica, and reports it with this error as its fault. */
-  readonly giveUp: (replica: Replica, error: OpError) => void;
-}
+type HeapMonitorParts = Pick<CapacityParts, "env" | "transport" | "replicas" | "giveUp">;
 
 export class HeapMonitor {
   /** 0 if the heap is not known, as on simulated time. */
@@ -106,7 +102,7 @@ export class HeapMonitor {
   #liveBytes: number;
   #dataBytes = 0;
   /** The shares of the applications' state machines in it, and their heap for each byte of their snapshots. */
-  readonly #opaqueBytes = new WeakMap<Replica, number>();
+  readonly #opaqueBytes = new WeakMap<HostedReplica, number>();
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Set while this host is full. */
@@ -144,7 +140,7 @@ export class HeapMonitor {
     this.#collections?.cancel();
   }
 
-  started(replica: Replica): void {
+  started(replica: HostedReplica): void {
     const cache = this.#heap && userOf(replica)?.[MEMORY_USE]?.().cache;
     if (cache === undefined || this.#caches.has(cache)) return;
     this.#caches.add(cache);
@@ -154,7 +150,7 @@ export class HeapMonitor {
   // Writes.
 
   /** Any member with data whose heap is full. Undefined for a state machine that cannot tell what its commands do. */
-  fullOf(replica: Replica): FullHost | undefined {
+  fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
     if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
     if (this.#full !== undefined) return this.#full;
@@ -224,7 +220,10 @@ export class HeapMonitor {
     });
   }
 
-  #giveUpNewest(limit: Limit, isToBlame: (replica: Replica | undefined, expected: NewReplica) => boolean): boolean {
+  #giveUpNewest(
+    limit: Limit,
+    isToBlame: (replica: HostedReplica | undefined, expected: NewReplica) => boolean,
+  ): boolean {
     for (const [shardId, expected] of [...this.#newReplicas].reverse()) {
       const { replicaId, start } = expected;
       const replica = this.#parts.replicas.get(shardId);
@@ -328,7 +327,7 @@ export class HeapMonitor {
     memory.measure(() => this.#sum().outsideBytes);
     this.#warn("memory");
     const isFull = memory.share >= HEAP_SHARES.full;
-    const isLarge = (replica: Replica | undefined): boolean =>
+    const isLarge = (replica: HostedReplica | undefined): boolean =>
       ((replica && userOf(replica)?.[MEMORY_USE]?.().outsideBytes) ?? 0) >= GROWTH_SHARE * memory.limitBytes;
     if (isFull) this.#forgetMembers();
     if (!isFull || !this.#giveUpNewest("memory", isLarge)) this.#setFull("memory", isFull);
@@ -411,7 +410,7 @@ export class HeapMonitor {
     }
   }
 
-  #opaqueBytesOf(replica: Replica): number {
+  #opaqueBytesOf(replica: HostedReplica): number {
     return Math.round(this.#opaqueBytes.get(replica) ?? this.#density * snapshotSizeOf(replica));
   }
 
@@ -454,12 +453,12 @@ export class HeapMonitor {
 }
 
 /** The state machine, if its data is in this heap. One that can be lost runs in a worker thread. */
-function userOf({ rsm: { machine, onDisk } }: Replica): HeapUser | undefined {
+function userOf({ rsm: { machine, onDisk } }: HostedReplica): HeapUser | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 
 /** Undefined for a state machine of an application in this heap, which gives no estimate. */
-function ownBytesOf(replica: Replica): number | undefined {
+function ownBytesOf(replica: HostedReplica): number | undefined {
   const user = userOf(replica);
   if (user === undefined) return 0;
   const use = user[MEMORY_USE]?.();
@@ -467,7 +466,7 @@ function ownBytesOf(replica: Replica): number | undefined {
 }
 
 /** Before the first snapshot, the size of the log. */
-function snapshotSizeOf({ snapshotter, rsm }: Replica): number {
+function snapshotSizeOf({ snapshotter, rsm }: HostedReplica): number {
   return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
 }
 

@@ -10,8 +10,8 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { HasUse, LogUse } from "../../logdb/types.js";
-import type { Replica } from "../replica.js";
 import type { Shortage } from "./answer.js";
+import type { HostedReplica } from "./ports.js";
 
 /** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
 const AT_ONCE = 2 * LIMITS.snapshotSavesBudget;
@@ -33,7 +33,7 @@ export interface LogMonitorPorts {
   readonly logDb: LogDb & HasUse;
   readonly logger: Logger;
   readonly now: () => TimeMs;
-  readonly replica: (shardId: ShardId) => Replica | undefined;
+  readonly replica: (shardId: ShardId) => HostedReplica | undefined;
 }
 
 /**
@@ -46,11 +46,11 @@ export interface LogMonitorPorts {
  */
 export class LogMonitor {
   readonly #ports: LogMonitorPorts;
-  readonly #relieving = new Set<Replica>();
-  readonly #failures = new Map<Replica, Failure>();
+  readonly #relieving = new Set<HostedReplica>();
+  readonly #failures = new Map<HostedReplica, Failure>();
   /** Replicas above their share of the log, and those among them that are far above it. */
-  #heavy: ReadonlySet<Replica> = new Set();
-  #overfull: ReadonlySet<Replica> = new Set();
+  #heavy: ReadonlySet<HostedReplica> = new Set();
+  #overfull: ReadonlySet<HostedReplica> = new Set();
   #isCrowded = false;
   /** Replicas with entries in the oldest segment at the last look, which have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
@@ -84,7 +84,7 @@ export class LogMonitor {
   }
 
   /** The caller owns the list. */
-  shortagesOf(replica: Replica): readonly Shortage[] {
+  shortagesOf(replica: HostedReplica): readonly Shortage[] {
     if (!this.isShort) return NONE;
     const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : NONE;
     if (!this.#heavy.has(replica)) return ofHost;
@@ -93,7 +93,7 @@ export class LogMonitor {
   }
 
   /** The error for the writes of a replica that has a shortage of the log. */
-  errorOf(replica: Replica): OpError {
+  errorOf(replica: HostedReplica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
     return new OpError(
       "DL_ERR_SYSTEM_BUSY",
@@ -102,13 +102,13 @@ export class LogMonitor {
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  why(replica: Replica): string {
+  why(replica: HostedReplica): string {
     if (this.#heavy.has(replica))
       return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
     return this.#failures.has(replica) ? `the log of this host grows; ${this.#causeOf(replica)}` : "";
   }
 
-  #causeOf(replica: Replica): string {
+  #causeOf(replica: HostedReplica): string {
     const failure = this.#failures.get(replica);
     return failure === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${failure.error}`;
   }
@@ -128,8 +128,8 @@ export class LogMonitor {
   }
 
   /** Running replicas above their fair share, if the entries that all replicas need exceed this number of segments. */
-  #above(use: LogUse | undefined, segments: number): ReadonlySet<Replica> {
-    const above = new Set<Replica>();
+  #above(use: LogUse | undefined, segments: number): ReadonlySet<HostedReplica> {
+    const above = new Set<HostedReplica>();
     if (use === undefined) return above;
     const excess = (use.neededBytes / use.bytes) * (use.segments / segments);
     if (excess <= 1) return above;
@@ -144,7 +144,7 @@ export class LogMonitor {
     return above;
   }
 
-  running({ shardId, replicaId }: ReplicaKey): Replica | undefined {
+  running({ shardId, replicaId }: ReplicaKey): HostedReplica | undefined {
     const replica = this.#ports.replica(shardId);
     return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
   }
@@ -158,7 +158,7 @@ export class LogMonitor {
     }
   }
 
-  #relieve(replica: Replica): void {
+  #relieve(replica: HostedReplica): void {
     const failure = this.#failures.get(replica);
     if (this.#relieving.has(replica) || (failure !== undefined && this.#ports.now() < failure.retryAtMs)) return;
     this.#relieving.add(replica);
@@ -179,7 +179,7 @@ export class LogMonitor {
       });
   }
 
-  #failed(replica: Replica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
+  #failed(replica: HostedReplica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
     const before = this.#failures.get(replica);
     const error = cause?.error;
     if (cause === undefined || !replica.working) {

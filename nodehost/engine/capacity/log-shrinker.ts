@@ -7,7 +7,7 @@ import { errorText, isOpError } from "../../../shared/errors.js";
 import type { DiskState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { CanShrink, HasUse } from "../../logdb/types.js";
-import type { Replica } from "../replica.js";
+import type { HostedReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
 /** A segment takes at most this share of the room that the log could have. */
@@ -24,7 +24,7 @@ const RETRY_MS = 3_000;
 export interface LogShrinkerPorts {
   readonly env: Pick<Env, "now" | "logger">;
   readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & HasUse & CanShrink;
-  running(key: ReplicaKey): Replica | undefined;
+  running(key: ReplicaKey): HostedReplica | undefined;
 }
 
 export class LogShrinker {

@@ -6,8 +6,8 @@
  * replica that has little under way pass until twice the budget is used.
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
-import type { Replica } from "../replica.js";
 import type { RequestState } from "../requests/requests.js";
+import type { HostedReplica } from "./ports.js";
 
 /** Smaller requests are not counted, which saves a listener for each. requests/admission.ts bounds their number. */
 const COUNTED_BYTES_MIN = 4 * 1024;
@@ -21,9 +21,9 @@ export interface BudgetSource {
 
 export class WriteBudget {
   readonly #source: BudgetSource;
-  readonly #own = new Map<Replica, number>();
+  readonly #own = new Map<HostedReplica, number>();
   /** The replica that has waited longest comes first. Each function returns false if nothing waits any more. */
-  readonly #waiting = new Map<Replica, () => boolean>();
+  readonly #waiting = new Map<HostedReplica, () => boolean>();
   #bytes = 0;
 
   constructor(source: BudgetSource) {
@@ -35,7 +35,7 @@ export class WriteBudget {
   }
 
   /** A write may exceed the budget by its own size, so that no write is too large for ever. */
-  hasRoom(replica: Replica, bytes: number): boolean {
+  hasRoom(replica: HostedReplica, bytes: number): boolean {
     const { writeBytesMax } = this.#source;
     // A request that has timed out is no longer counted, but its entry may still be applied.
     const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
@@ -43,7 +43,7 @@ export class WriteBudget {
   }
 
   /** Counts the bytes until the request ends. */
-  take(replica: Replica, request: RequestState, bytes: number): void {
+  take(replica: HostedReplica, request: RequestState, bytes: number): void {
     if (bytes < COUNTED_BYTES_MIN) return;
     this.#waiting.delete(replica);
     this.#add(replica, bytes);
@@ -55,7 +55,7 @@ export class WriteBudget {
   }
 
   /** Calls `resume` whenever there may be room, until the replica writes or `resume` returns false. */
-  wait(replica: Replica, resume: () => boolean): void {
+  wait(replica: HostedReplica, resume: () => boolean): void {
     this.#waiting.set(replica, resume);
   }
 
@@ -63,7 +63,7 @@ export class WriteBudget {
     for (const [replica, resume] of this.#waiting) if (!resume()) this.#waiting.delete(replica);
   }
 
-  #add(replica: Replica, bytes: number): void {
+  #add(replica: HostedReplica, bytes: number): void {
     const own = (this.#own.get(replica) ?? 0) + bytes;
     this.#bytes += bytes;
     if (own === 0) this.#own.delete(replica);

@@ -1,0 +1,34 @@
+/** What this folder needs of the engine and of its replicas. */
+import type { OpError } from "../../../shared/errors.js";
+import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { RaftCore, RaftStatus } from "../../raft/types.js";
+import type { ReplicaStateMachine } from "../../rsm/types.js";
+import type { FullReplicaConfig } from "../common/config.js";
+import type { ReplicaPorts } from "../common/ports.js";
+import type { Snapshotter } from "../snapshots/snapshotter.js";
+
+/** `Replica` of replica.ts has the meaning of each field. */
+export interface HostedReplica {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  readonly app: string;
+  readonly config: FullReplicaConfig;
+  readonly raft: RaftCore;
+  readonly rsm: ReplicaStateMachine;
+  readonly snapshotter: Snapshotter;
+  readonly working: boolean;
+  readonly isRestoring: boolean;
+  readonly isStateStuck: boolean;
+  readonly lacksRoom: boolean;
+  readonly electionTimeoutMs: number;
+  cannotFollowError(): OpError;
+  status(): RaftStatus;
+  ready(): void;
+}
+
+export interface CapacityParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
+  readonly replicas: ReadonlyMap<ShardId, HostedReplica>;
+  readonly handovers: { begin(replica: HostedReplica): void };
+  /** Stops a new replica that does not fit, and reports it with this error as its fault. */
+  readonly giveUp: (replica: HostedReplica, error: OpError) => void;
+}
