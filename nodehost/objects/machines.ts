@@ -1,6 +1,5 @@
 /** The state machines of an `objectApp`. */
 import { LIMITS } from "../../shared/limits.js";
-import type { RewriteQueue } from "../../shared/lmdb/index.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
 import { ObjectMachine } from "./state/machine.js";
@@ -28,8 +27,8 @@ export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, c
   };
 }
 
-/** @internal */
-export function oneAtATime(): RewriteQueue {
+/** A `RewriteQueue`, whose name would lead the types to lmdb as well. */
+export function oneAtATime(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();
   return (rewrite, signal) => {
     const before = last;
