@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
+import { Slicer } from "../../shared/env/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/planner/planner-world.js";
 import type { Master } from "../loop/index.js";
@@ -50,7 +51,8 @@ test("three hosts of which one is dead take a new shard, but no copy from a back
   world.kill(1);
   world.run(TIMING.disconnectedMs);
   assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
-  const context = { env: createRealEnv(), view: world.view() } as OrderContext;
+  const env = createRealEnv();
+  const context = { env, master: { slicer: new Slicer(env, 100) }, view: world.view() } as OrderContext;
   const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
   const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
   await assert.rejects(restoreCopy(context, {} as Leading, SETTINGS, request), /2 of 3 voters placed/);

@@ -40,6 +40,11 @@ export class ReplicaLog<R extends LogRange> {
     return this.#precedingTerm;
   }
 
+  /** Number of stored blocks. */
+  get rangeCount(): number {
+    return this.#ranges.length;
+  }
+
   /** Term of the entry at `index`, or at first − 1; undefined if unknown. */
   term(index: Index): Term | undefined {
     if (index === this.#first - 1) return this.#precedingTerm;
