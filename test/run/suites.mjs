@@ -60,7 +60,6 @@ const NOT_QUICK = [
   "shared/client/cut-off.test.ts",
   "shared/client/masters/master-client.test.ts",
   "shared/client/objects/object-options.test.ts",
-  "shared/client/objects/page-route.test.ts",
   "shared/client/shards/find-shards.test.ts",
   "shared/patches/patches.test.ts",
   "shared/web/gateway/attach.test.ts",
@@ -77,9 +76,7 @@ const NOT_QUICK = [
   "nodehost/objects/tasks/shard-clock.test.ts",
   "nodehost/raft/log/exhaustive.test.ts",
   "nodehost/raft/worlds.test.ts",
-  "deploy/cli/admin/data.test.ts",
   "deploy/cli/admin/master-admin.test.ts",
-  "deploy/cli/admin/orders.test.ts",
   "deploy/cli/backup/",
   "deploy/cli/cli.test.ts",
   "deploy/cli/cluster/orders.test.ts",
@@ -87,7 +84,6 @@ const NOT_QUICK = [
   "deploy/cli/dev/source-files.test.ts",
   "deploy/cli/local/certificates.test.ts",
   "deploy/cli/object/inspect.test.ts",
-  "deploy/cli/object/transfer.test.ts",
   "deploy/cli/process/join-masters.test.ts",
   "deploy/cli/process/listen.test.ts",
   "deploy/cli/process/planner-process.test.ts",
@@ -135,9 +131,9 @@ const GATE = [
 
 /** They start a cluster of real processes, and mostly wait for it. One of them at a time runs beside the other files. */
 const CLUSTERS = [
-  "deploy/cli/admin/data.test.ts",
+  "deploy/cli/admin/data.long.test.ts",
   "deploy/cli/admin/master-admin.test.ts",
-  "deploy/cli/admin/orders.test.ts",
+  "deploy/cli/admin/orders.long.test.ts",
   "deploy/cli/cli.test.ts",
   "deploy/cli/local/cluster-life.test.ts",
   "deploy/cli/process/planner-process.test.ts",
@@ -200,7 +196,7 @@ const NODE_DEPENDENT = [
 
 /** The longest files of their suites. They start first, so that no core waits for one of them at the end. */
 const FIRST = [
-  "deploy/cli/admin/orders.test.ts",
+  "deploy/cli/admin/orders.long.test.ts",
   "deploy/cli/cli.test.ts",
   "master/plan/",
   "nodehost/objects/run/crash-guard.test.ts",
