@@ -70,6 +70,8 @@ interface Data {
   readonly gapBytes: number;
   /** Comes on top of `bytes`. */
   readonly outsideBytes: number;
+  /** Entries for Drumline's own state machines that are not applied yet. */
+  readonly comingBytes: number;
 }
 
 /** A host whose heap or memory is full. */
@@ -110,6 +112,7 @@ export class HeapMonitor {
   readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
   readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
   #writeBytesMax: number;
+  #isSpokenFor = false;
   /** Bytes that were written since `#writeBytesMax` was set. */
   #writtenBytes = 0;
   #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -165,6 +168,11 @@ export class HeapMonitor {
   /** The budget of write-budget.ts. 0 while the heap seems to be full, until a collection has told. */
   get writeBytesMax(): number {
     return this.#writeBytesMax;
+  }
+
+  /** Entries that have arrived and are not applied yet will take the room that is left. */
+  get isSpokenFor(): boolean {
+    return this.#isSpokenFor;
   }
 
   /** Large writes can fill the heap between two ticks. */
@@ -291,13 +299,17 @@ export class HeapMonitor {
     const isFull = this.#isFull.heap;
     const isNear = isFull || this.#pageBytes() >= HEAP_SHARES.full * this.limitBytes;
     // Adding up thousands of replicas is not for an idle host.
-    if (!isNear && !hasWritten && this.#writeBytesMax > 0) return;
+    if (!isNear && !hasWritten && this.#writeBytesMax > 0 && !this.#isSpokenFor) return;
     const data = this.#sum();
     const liveBytes = this.#estimate(data);
     const isDoubtful = isNear && this.#fills(liveBytes, data) !== isFull;
     const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
     this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
     this.#writtenBytes = 0;
+    // Each host may be behind on the shards of the others, so that no heap shows all that was accepted.
+    const { comingBytes } = data;
+    this.#isSpokenFor =
+      comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_SHARES.full * this.limitBytes;
     const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
     if (!(isDoubtful && pauses >= 1) && !(isFull && pauses >= IDLE_PAUSES)) return;
     this.#collectedMs = nowMs;
@@ -415,7 +427,7 @@ export class HeapMonitor {
   }
 
   #sum(): Data {
-    const sum = { bytes: 0, ownBytes: 0, gapBytes: 0, outsideBytes: 0 };
+    const sum = { bytes: 0, ownBytes: 0, gapBytes: 0, outsideBytes: 0, comingBytes: 0 };
     for (const replica of this.#parts.replicas.values()) {
       const user = userOf(replica);
       const use = user?.[MEMORY_USE]?.();
@@ -427,6 +439,7 @@ export class HeapMonitor {
       sum.ownBytes += use.heapBytes + use.gapBytes;
       sum.gapBytes += use.gapBytes;
       sum.outsideBytes += use.outsideBytes;
+      sum.comingBytes += replica.raft.memoryBytes;
     }
     return sum;
   }

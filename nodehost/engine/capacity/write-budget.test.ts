@@ -7,7 +7,7 @@ import { WriteBudget } from "./write-budget.js";
 const LARGE = 500_000;
 
 function budgetOf(writeBytesMax: number) {
-  const source = { writeBytesMax, onWritten() {} };
+  const source = { writeBytesMax, isSpokenFor: false, onWritten() {} };
   const budget = new WriteBudget(source);
   const open: RequestState[] = [];
   const write = (replica: HostedReplica, bytes = LARGE): boolean => {

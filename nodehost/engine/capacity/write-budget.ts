@@ -15,6 +15,8 @@ const COUNTED_BYTES_MIN = 4 * 1024;
 export interface BudgetSource {
   /** The budget of the host at present. 0 holds back all writes. */
   readonly writeBytesMax: number;
+  /** True holds back all but the small writes. */
+  readonly isSpokenFor: boolean;
   /** Called when counted writes have ended, and may have made the heap grow. */
   onWritten(bytes: number): void;
 }
@@ -36,10 +38,11 @@ export class WriteBudget {
 
   /** A write may exceed the budget by its own size, so that no write is too large for ever. */
   hasRoom(replica: HostedReplica, bytes: number): boolean {
-    const { writeBytesMax } = this.#source;
+    const { writeBytesMax, isSpokenFor } = this.#source;
     // A request that has timed out is no longer counted, but its entry may still be applied.
     const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
-    return own + bytes <= SMALL_WRITE_BYTES ? this.#bytes < 2 * writeBytesMax : own < writeBytesMax - this.#bytes;
+    if (own + bytes <= SMALL_WRITE_BYTES) return this.#bytes < 2 * writeBytesMax;
+    return !isSpokenFor && own < writeBytesMax - this.#bytes;
   }
 
   /** Counts the bytes until the request ends. */

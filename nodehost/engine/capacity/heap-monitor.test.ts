@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { noMetrics, silentLogger } from "../../../shared/env/env.js";
+import { MEMORY_USE } from "../../../shared/types/heap.js";
+import { HeapMonitor } from "./heap-monitor.js";
+import type { CapacityParts, HostedReplica } from "./ports.js";
+import { WriteBudget } from "./write-budget.js";
+
+const MIB = 2 ** 20;
+
+test("large writes wait while the entries of another leader, once applied, would fill the heap", () => {
+  let [nowMs, usedBytes] = [0, 0];
+  const replicaOf = (heapBytes: () => number) => ({
+    raft: { memoryBytes: 0 },
+    rsm: { machine: { [MEMORY_USE]: () => ({ heapBytes: heapBytes(), gapBytes: 0, outsideBytes: 0 }) } },
+  });
+  const [led, followed] = [replicaOf(() => 0), replicaOf(() => usedBytes)];
+  const heap = { limitBytes: () => 256 * MIB, usedBytes: () => usedBytes };
+  const env = { heap, metrics: noMetrics, logger: silentLogger, now: () => nowMs };
+  const monitor = new HeapMonitor({ env, replicas: new Map([led, followed].entries()) } as unknown as CapacityParts);
+  const budget = new WriteBudget(monitor);
+  const passing = (): number[] => {
+    nowMs += 1_000;
+    monitor.tick(nowMs);
+    return [100, MIB].filter((bytes) => budget.hasRoom(led as unknown as HostedReplica, bytes));
+  };
+
+  usedBytes = 100 * MIB;
+  followed.raft.memoryBytes = 40 * MIB;
+  monitor.onWritten(MIB);
+  assert.deepEqual(passing(), [100, MIB]);
+  usedBytes = 190 * MIB;
+  monitor.onWritten(MIB);
+  assert.deepEqual(passing(), [100]);
+  // The entries have only replaced values.
+  followed.raft.memoryBytes = 0;
+  assert.deepEqual(passing(), [100, MIB]);
+});
