@@ -213,7 +213,7 @@ certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
 ## Objects
 
 A host counts the runs of all its replicas. Its gauges cover the shards that it leads, so add them up over all hosts, or
-take the highest time or ratio. [Seeing objects](../operate/seeing-objects.md#metrics-and-alerts) explains the labels.
+take the highest time or ratio. No label holds a key, and the keyspace is empty for a shard that belongs to none.
 
 ${table(head, rows(ofObjects))}
 

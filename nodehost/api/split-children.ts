@@ -1,5 +1,5 @@
 /**
- * Makes the replicas of new shards from this host's sealed replica of their parent (docs/internals/split-operation.md). The
+ * Makes the replicas of new shards from this host's sealed replica of their parent (docs/internals/splitting.md). The
  * parent's state is read once, and streams into the first snapshots of all children.
  *
  * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced

@@ -260,7 +260,7 @@ function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir:
  * Makes btrfs write files in place, as ext4 does. By default it writes changed blocks to new locations, so overwriting
  * existing data can fail on a full disk, which would stop the host. The attribute C of a directory turns this off for
  * new files below it. Only works for an empty directory, because existing files keep their attributes. Failures are
- * ignored; snapshots.md describes how to check the attribute.
+ * ignored; docs/reference/shards.md describes how to check the attribute.
  */
 async function writeInPlace(directory: string): Promise<void> {
   if (process.platform !== "linux" || (await statfs(directory)).type !== BTRFS) return;

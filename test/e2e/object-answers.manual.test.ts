@@ -1,5 +1,5 @@
 /**
- * The three tiers of stored answers in docs/operate/failing-objects.md, at their values and just above them, on real
+ * The three tiers of stored answers in docs/reference/limits.md, at their values and just above them, on real
  * processes. The last one needs several callers, so the deployment has certificates.
  */
 import assert from "node:assert/strict";

@@ -1,5 +1,5 @@
 /**
- * The limits of docs/operate/failing-objects.md that take hundreds of megabytes, and the time limits of HTTP, at their
+ * The limits of docs/reference/limits.md that take hundreds of megabytes, and the time limits of HTTP, at their
  * values and just above them, on real processes. See also object-limits.long.test.ts.
  */
 import assert from "node:assert/strict";

@@ -101,7 +101,8 @@ async function checkChecklist(project: Project): Promise<void> {
     join(project.dir, "account.mjs"),
     'export * from "./node_modules/drumline/dist/examples/shop/objects.js";',
   );
-  const commands = readFileSync(join(ROOT, "docs/operate/going-live.md"), "utf8").match(/npx drumline [^`]+/g) ?? [];
+  const page = readFileSync(join(ROOT, "docs/operate/production.md"), "utf8");
+  const commands = page.split("\n## Before you go live\n")[1]?.match(/npx drumline [^`]+/g) ?? [];
   assert.ok(commands.length > 1);
   for (const command of commands.slice(1)) {
     await project.type(/config print|object check/.test(command) ? command : `${command} --master ./data`);

@@ -1,5 +1,5 @@
 /**
- * Splits of shards: their records, and the commands that change them (docs/internals/split-operation.md). update-splits.ts
+ * Splits of shards: their records, and the commands that change them (docs/internals/splitting.md). update-splits.ts
  * applies these commands.
  *
  *   preparing ─ publishSplit → published ─ endSplit → done

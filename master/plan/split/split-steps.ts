@@ -1,5 +1,5 @@
 /**
- * Continues the split of a shard (docs/internals/split-operation.md). Each step follows from shard 0 and from what replicas
+ * Continues the split of a shard (docs/internals/splitting.md). Each step follows from shard 0 and from what replicas
  * report, so a new leading master goes on where the old one stopped.
  *
  * Invariants: a parent is told to thaw only after shard 0 has the abort. Children are told to thaw, and a parent to
