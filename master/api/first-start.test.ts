@@ -8,7 +8,7 @@ import { eventually } from "../../test/kit/wait.js";
 
 test("two of three masters say what they wait for, and begin when told that the third never ran", async (t) => {
   const d = await Deployment.make(t);
-  await Promise.all([d.openMaster(1), d.openMaster(2)]);
+  const [first] = await Promise.all([d.openMaster(1), d.openMaster(2)]);
   const third = d.members[2]?.raftAddress ?? "";
   const reason = await eventually("the reason is in the status", async () => {
     const status = await d.callAt(1, MASTER_SERVICE.status, {});
@@ -16,7 +16,10 @@ test("two of three masters say what they wait for, and begin when told that the 
       ? status.reason
       : undefined;
   });
-  assert.match(reason, /waits for answers of replica 3 at .*; if those have never run, .* --assume-new/);
+  assert.doesNotMatch(reason, /assume-new/, "the third may still be starting");
+  t.mock.method(first, "uptimeMs", () => 30_000);
+  const later = await d.callAt(1, MASTER_SERVICE.status, {});
+  assert.match(later.reason, /waits for answers of replica 3 at .*; if those have never run, .* --assume-new/);
 
   for (const id of [1, 2]) await d.closeMaster(id);
   await Promise.all([d.openMaster(1, true), d.openMaster(2, true)]);

@@ -137,6 +137,7 @@ export class Master {
   readonly #handOvers: ApiHandOvers;
   readonly #ingest: Ingest;
   readonly #versionLog: VersionLog;
+  readonly #startedMs: number;
   #probes: BusSubscription | undefined;
   #faultTimer: TimerHandle | undefined;
   #registryTimer: TimerHandle | undefined;
@@ -182,6 +183,7 @@ export class Master {
     this.options = { ...options, bus };
     this.store = store;
     this.slicer = store.host.slicer;
+    this.#startedMs = env.now();
     this.#versionLog = new VersionLog(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.image = new ObservationImage(timing.reportIntervalMs, (shardId) => store.shard(shardId));
@@ -250,6 +252,10 @@ export class Master {
 
   get replicaId(): number {
     return this.store.replicaId;
+  }
+
+  uptimeMs(): number {
+    return this.options.env.now() - this.#startedMs;
   }
 
   /** All masters, from the view of this one. */

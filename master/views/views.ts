@@ -89,11 +89,15 @@ export function statusOf(master: Master, version: string, { leading, counts, roo
 }
 
 const FIRST_START = "if those have never run, start a majority of the masters with --assume-new";
+/** Masters never start at the same moment, and the flag skips a safety check, so a normal start must not suggest it. */
+const FIRST_START_HINT_MS = 30_000;
 
 /** Why this master takes no part in shard 0 yet; empty = it does. */
-function waitingText({ store }: Master): string {
+function waitingText(master: Master): string {
+  const { store } = master;
   const { waiting } = store.info();
-  return waiting === "" || store.view().deploymentId !== 0 ? waiting : `${waiting}; ${FIRST_START}`;
+  if (waiting === "" || store.view().deploymentId !== 0) return waiting;
+  return master.uptimeMs() < FIRST_START_HINT_MS ? waiting : `${waiting}; ${FIRST_START}`;
 }
 
 function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, findings }: ScrubProgress): string {
