@@ -150,7 +150,7 @@ async function checkRepair(
   const dead = hosts.find(({ raftAddress }) => raftAddress.endsWith(`:${port}`))?.hostId ?? "";
   const placed = (await asked<Shards>(terminals, "shard list")).shards;
   const lost = placed.filter(({ replicas }) => replicas.some(({ hostId }) => hostId === dead));
-  assert.ok(lost.length > 0, "the host has replicas");
+  assert.equal(lost.length, 3, "the host has three of the four shards, and so one of the two values");
   await kill();
   assert.equal(await typeIn(terminals, "kv get 1 greeting"), "hello\n");
   await typeIn(terminals, "kv put 1 later world");
