@@ -7,6 +7,15 @@ export type { ConnectOptions, ObjectClient } from "../shared/client/objects/inde
 export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
+export type {
+  ChangeBatch,
+  ChangedObject,
+  ChangedRows,
+  ChangeLogStatus,
+  ChangesOptions,
+  ObjectChange,
+  RemovedObject,
+} from "../shared/objects/changes.js";
 export {
   type Collection,
   type CollectionDefinition,

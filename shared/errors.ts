@@ -254,6 +254,14 @@ export const ERROR_CODES = {
   DL_ERR_INTERNAL: unknown("a bug in the process that replied", "report it with that process's log"),
   DL_ERR_BACKUP_DAMAGED: rejected("the backup is damaged or incomplete", "use another one; see drumline backup list"),
   DL_ERR_FILE_EXISTS: rejected("the file exists and would be overwritten", "move it away, or use another path"),
+  DL_ERR_NO_CHANGE_LOG: rejected(
+    "the change log is off",
+    "turn it on with the option changeLog of open, or with drumline keyspace change NAME --change-log",
+  ),
+  DL_ERR_CURSOR_EXPIRED: rejected(
+    "the change feed cannot continue from this cursor",
+    "empty the mirror, and start again without after; for a reader that was away too long, make the change log larger",
+  ),
 } as const satisfies Record<string, CodeFacts>;
 
 /** All error codes; docs/reference/errors.md describes each one and what to do. */

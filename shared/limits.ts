@@ -145,6 +145,10 @@ export const LIMITS = {
   objectIndexesMax: 16,
   /** Memory for the decoded objects and rows of all shards on disk that run one app on one host. */
   objectCacheBytes: 64 * 1024 * 1024,
+  /** The bound of the change log of one shard: its default and its range. */
+  changeLogBytes: 4 * 1024 * 1024,
+  changeLogBytesMin: 1024,
+  changeLogBytesMax: 1024 * 1024 * 1024,
   /** Effects in the definition of one type. */
   objectEffectNamesMax: 64,
   /** Default and highest `timeoutMs` of an effect. */

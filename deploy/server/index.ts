@@ -7,6 +7,7 @@ import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { inEmptyContext } from "../../shared/patches/empty-context.js";
+import { boundOf } from "./change-log.js";
 import { MAIN } from "./names.js";
 import { checkOptions, fixedChanges, type OpenDeploymentOptions } from "./open-options.js";
 import { openOrReuse, type Running } from "./reuse.js";
@@ -82,6 +83,7 @@ async function openDeployment(
     needsObjects: true,
     shards,
     storage: options.storage,
+    changeLog: boundOf(options.changeLog),
     logger,
     onFatal: (error) => (latest.onFatal ?? throwUncaught)(error),
   });

@@ -7,9 +7,11 @@ import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { operationCall } from "../../shared/objects/operations.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appWith, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
+import type { ChangeLogBound } from "./change-log.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
 
@@ -163,6 +165,18 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
   // Otherwise the master would show shards without leaders until the next report.
   host.reportNow();
   return answering.size;
+}
+
+/** Call it when the shards answer. A shard that needs an operator must not keep the others from starting. */
+export async function ensureChangeLog({ master, host, warn }: Starting, bound: ChangeLogBound): Promise<void> {
+  const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
+  const options = { timeoutMs: STEP_LIMIT_MS };
+  const calls = ranges.map(({ shardId }) => host.objects?.call(operationCall(shardId, "changeLog", bound), options));
+  const failed = (await Promise.allSettled(calls)).filter((result) => result.status === "rejected");
+  if (failed.length === 0) return;
+  warn(
+    `the change log of ${failed.length} shards of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
+  );
 }
 
 /** Why the master will not start a shard that has no data on the host; empty if it will. */

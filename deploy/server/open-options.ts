@@ -10,6 +10,7 @@ import type { Names } from "../../shared/input/option-names.js";
 import { unknownFields } from "../../shared/input/option-names.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
+import { boundOf, CHANGE_LOG_SIZES } from "./change-log.js";
 import { SHARDS_MAX } from "./names.js";
 import { SINGLE_DEFAULTS, type SingleSettings } from "./settings.js";
 
@@ -69,6 +70,12 @@ export interface OpenDeploymentOptions extends OpenSettings {
   /** Where the objects are kept beside the log. It is fixed at the first start. Default "memory". */
   readonly storage?: ObjectStorage | undefined;
   /**
+   * Keeps a log of which objects and rows have changed, for `changes`. `true` turns it on with 4 MiB for each shard. A
+   * size such as "64MiB", or a number of bytes, sets that bound, and `false` turns the log off. Default: it stays as it
+   * is, which is off at first.
+   */
+  readonly changeLog?: boolean | number | string | undefined;
+  /**
    * If a command or query runs longer, the whole process is killed, with the application in it. Its last line on stderr
    * names the command. Milliseconds, 0 turns this off. Default 10,000, and 0 under a debugger.
    */
@@ -118,6 +125,7 @@ const OPTIONS: Names<OpenDeploymentOptions> = {
     reuse: true,
     shards: true,
     storage: true,
+    changeLog: true,
     commandLimitMs: true,
     effectsFinishMs: true,
     showErrors: true,
@@ -183,6 +191,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   const isCount = (n: unknown): boolean => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_MAX;
   expect("shards", `an integer from 1 to ${SHARDS_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
   expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
+  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZES}`, (value) => boundOf(value) !== undefined);
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("effectsFinishMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);

@@ -21,9 +21,11 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { isLoopback, parseHostPort, withPortOf } from "../../shared/input/host-port.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
+import type { ChangeLogBound } from "./change-log.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
 import { openHost, openObjectsPort } from "./host.js";
 import {
+  ensureChangeLog,
   ensureMain,
   faultOf,
   newerObjectWarnings,
@@ -52,6 +54,7 @@ export interface SingleOptions {
   readonly apps: readonly App[];
   readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
+  readonly changeLog?: ChangeLogBound | undefined;
   readonly calls: ObjectCallsOptions;
   readonly logger: Logger | undefined;
   readonly onFatal: (error: unknown) => void;
@@ -193,6 +196,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
     const next = "drumline serve starts on this directory all the same, for the commands that repair it";
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
+  if (answering > 0 && options.changeLog !== undefined) await ensureChangeLog(starting, options.changeLog);
   for (const text of [...problems, ...newerObjectWarnings(starting)]) warn(env.logger, {}, text);
   const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
   const readiness = host.watchReadiness();

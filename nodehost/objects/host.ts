@@ -318,6 +318,7 @@ class HostObjects implements ObjectCalls {
           throw error;
         }
       },
+      lineage: () => host.getShardInfo(shardId, { skipStateHash: true }).lineage,
       capacity: host.capacity.of(shardId),
       propose: (entry, timeoutMs, settled, onlyDeletes = false) =>
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),

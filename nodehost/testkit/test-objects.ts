@@ -14,6 +14,7 @@ import type { ObjectClient } from "../../shared/client/objects/object-client.js"
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
+import { SLOTS } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { invalid, mismatch } from "../../shared/input/arguments.js";
@@ -126,6 +127,12 @@ export class TestObjects extends Administration implements ObjectClient {
       successors: NO_SUCCESSORS,
       withId: (_, use) => use(callObject),
       call: callObject,
+      feed: async () => {
+        await this.setChangeLog(true);
+        const shards = async () => [{ shardId: SHARD, firstSlot: 0, lastSlot: SLOTS - 1 }];
+        const route = this.#route(undefined);
+        return { route, successors: NO_SUCCESSORS, closed: this.#closing.signal, shards, now: () => this.#nowMs };
+      },
     });
     // An iterator has `map` too, and works.
     if (typeof definitions?.map !== "function") {
@@ -473,6 +480,7 @@ export class TestObjects extends Administration implements ObjectClient {
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
+      lineage: () => 0,
       readPoint: async () => {},
       propose: (cmd, _, settled) => {
         this.#entries += 1;

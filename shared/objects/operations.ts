@@ -7,7 +7,9 @@
 
 import { errorText } from "../errors.js";
 import { invalid } from "../input/arguments.js";
+import { LIMITS } from "../limits.js";
 import type { ShardId } from "../types/ids.js";
+import type { ChangedObject, ChangeLogStatus, ChangesPage, ChangesRequest, RemovedObject } from "./changes.js";
 import type { Row } from "./collection.js";
 import { countOf } from "./collection.js";
 import { LAST_ROWS_MAX } from "./cursor.js";
@@ -150,6 +152,22 @@ export interface ExportPage {
 
 export const EXPORT_PAGES_MAX = 8;
 
+/** A change of the feed on its way from a shard. The optional fields come only with `asRecords`. */
+export type EncodedChange =
+  | RemovedObject
+  | (Omit<ChangedObject<Uint8Array>, "collections"> &
+      Pick<ObjectRecord, "wakeAt" | "wakeVersion" | "wakeSeed" | "expireAt"> & {
+        readonly reset?: boolean;
+        readonly timers?: { readonly set: readonly EncodedTimer[]; readonly deleted: readonly string[] };
+        readonly collections: readonly {
+          readonly name: string;
+          readonly last?: number;
+          readonly cleared: boolean;
+          readonly set: readonly EncodedRow[];
+          readonly deleted: readonly RowKey[];
+        }[];
+      });
+
 /** An alarm, message, timer or effect that has thrown, and runs again. */
 export interface FailingTask {
   /** Name of the object's type. */
@@ -233,6 +251,8 @@ export interface ObjectShardStatus {
   readonly isPaused?: true;
   /** Set while a split keeps the shard from taking calls. */
   readonly isFrozen?: true;
+  /** Absent while the change log is off. */
+  readonly changeLog?: ChangeLogStatus;
   /** The highest version that has written a state, by type. */
   readonly written: Readonly<Record<string, number>>;
   /** Number of objects that are refused because a newer version than the hosts' wrote them, by type. Absent if none. */
@@ -468,7 +488,7 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   /** The role that the caller needs. Only an operation that passes `authorize` or tells nothing may have role data. */
   readonly role: "data" | "operate" | "admin";
   /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
-  readonly level?: 3 | 4;
+  readonly level?: 3 | 4 | 7;
   /** A web server may send it in the name of a user. It must pass `authorize`. */
   readonly isOpenToBrowsers?: true;
   /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
@@ -631,6 +651,20 @@ export const OPERATIONS = {
     })),
   }),
 
+  /** Sets the bound of the change log, and resolves to it. 0 turns the log off. Hosts before 0.7 lack these two. */
+  changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
+  /** The next page of the change feed. A watch of this name takes a position, and tells when there is a further page. */
+  changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
+    role: "admin",
+    parse: fields(({ position, firstSlot, lastSlot, types, asRecords }) => ({
+      position: position instanceof Uint8Array ? position : undefined,
+      firstSlot: countOf(firstSlot, "firstSlot"),
+      lastSlot: countOf(lastSlot, "lastSlot"),
+      types: types === undefined ? undefined : list(types, "types").map(nameOf),
+      asRecords: asRecords === true,
+    })),
+  }),
+
   /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
   /** Resolves to true if the hold has lasted unbroken until its release. */
@@ -738,6 +772,11 @@ const HOLD_MAX_MS = 3_600_000;
 function holdOf({ id, forMs = 0 }: Plain): Hold {
   if (typeof id === "string" && typeof forMs === "number" && forMs >= 0 && forMs <= HOLD_MAX_MS) return { id, forMs };
   throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
+}
+
+function parseBound(args: Uint8Array): number | true {
+  const bound = decodeValue(args);
+  return bound === true || countOf(bound, "the size of the change log", LIMITS.changeLogBytesMax);
 }
 
 function parseDelivery(args: Uint8Array): Uint8Array {

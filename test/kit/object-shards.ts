@@ -197,6 +197,7 @@ export class ObjectShards {
       nextStep: () => this.nextStep(),
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
+      lineage: () => 0,
       capacity: {
         hasRoom: () => this.hasRoom,
         wait: (resume) => {

@@ -103,7 +103,7 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: "shared/client/",
     may: ["shared/"],
-    packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto"],
+    packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto", "node:events", "node:zlib"],
   },
   { folder: "shared/web/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
   {

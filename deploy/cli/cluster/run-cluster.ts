@@ -12,6 +12,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { portAbove } from "../../../shared/input/host-port.js";
 import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
+import type { ChangeLogBound } from "../../server/change-log.js";
 import { lockServeDirectory, servePaths } from "../../server/directory.js";
 import { asMain } from "../../server/names.js";
 import { securityOf } from "../../server/settings.js";
@@ -21,6 +22,7 @@ import { withReachablePorts } from "../process/own-name.js";
 import { ProcessLife } from "../process/process-life.js";
 import { EXIT_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
 import { countInstances } from "../process/run-nodehost.js";
+import { applyChangeLog } from "./change-log.js";
 import { carryOut } from "./growth.js";
 import { readGrowth } from "./growth-file.js";
 import { claimDirectory, untilVacated } from "./machine-directory.js";
@@ -38,6 +40,7 @@ export interface ClusterServing {
   readonly module: string | undefined;
   readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
+  readonly changeLog: ChangeLogBound | undefined;
   readonly config: LoadedConfig<"serve">;
 }
 
@@ -77,6 +80,10 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
     const master = startMaster(machine);
     await Promise.all([startHosts(machine, count), master.then(() => grow(machine))]);
     life.becomeReady();
+    if (serving.changeLog === undefined) return;
+    const masters = settings.masters.map((address) => portAbove(address, 1));
+    const access = { tls: securityOf(settings.host)?.mutualTls };
+    applyChangeLog(serving.changeLog, { masters, access, logger, signal: life.signal }).catch(life.fatal);
   });
 }
 

@@ -1,5 +1,6 @@
 /** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
 import { connect, type FailingTask, type ObjectClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { bytesText } from "../../../shared/text/size-text.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
 import { escaped } from "./escape.js";
@@ -43,7 +44,7 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
     const seconds = Math.round(aheadMs / 1000);
     output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
   }
-  for (const line of dataLines(shards)) output.line(escaped(line));
+  for (const line of [...changeLogLines(shards), ...dataLines(shards)]) output.line(escaped(line));
   const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
   if (delays.length > 0) {
     output.line("");
@@ -59,6 +60,18 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
     ["FAILING", "KEY", "FAILURES", "NEXT RUN", "WHY"],
     failing.map((task) => [`${task.type}.${task.name}`, task.key, task.failures, nextRunOf(task), task.error]),
   );
+}
+
+function changeLogLines(shards: readonly ObjectShardStatus[]): string[] {
+  const logs = shards.flatMap(({ changeLog }) => changeLog ?? []);
+  if (logs.length === 0) return [];
+  if (logs.length < shards.length)
+    return [`change log: only in ${logs.length} of ${shards.length} shards; repeat keyspace change with --change-log`];
+  const fullest = logs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
+  const since = new Date(Math.max(...logs.map(({ sinceMs }) => sinceMs))).toISOString();
+  return [
+    `change log: back to ${since}; the fullest shard has ${bytesText(fullest.bytes)} of ${bytesText(fullest.bytesMax)}`,
+  ];
 }
 
 function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): string {

@@ -1,8 +1,12 @@
 /** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
+import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { bytesText } from "../../../shared/text/size-text.js";
+import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import { appWith } from "../../../shared/types/storage.js";
+import { boundOfFlag, type ChangeLogBound } from "../../server/change-log.js";
 import { untilCreated, type WaitFlags, waits, withWaitFlags } from "../admin/creation-wait.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "../admin/orders.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
@@ -17,6 +21,7 @@ import { addObjectVerbs } from "./object.js";
 interface CreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
   readonly storage?: string;
+  readonly changeLog?: string | true;
   readonly shards?: string;
   readonly existing?: readonly string[];
   readonly dryRun?: boolean;
@@ -24,6 +29,7 @@ interface CreateFlags extends MemberFlags, WaitFlags {
 
 interface ChangeFlags extends MemberFlags, OrderFlags {
   readonly force?: boolean;
+  readonly changeLog?: string | true;
   readonly shards?: string;
   readonly allowPause?: boolean;
   readonly wait?: boolean;
@@ -50,6 +56,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
       "--shards <number>",
       "number of shards, which can be raised later; auto lets the masters choose (default: 16)",
     )
+    .option("--change-log [size]", "keep a log for the change feed, of this size for each shard (4MiB); implies --wait")
     .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
@@ -63,7 +70,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
   keyspace
     .command("change <name>")
-    .description("change the number, the members or the placement of its shards; the masters apply it step by step")
+    .description("change the number, the members or the placement of its shards, step by step, or its change log")
     .option("--shards <number>", "split shards until there are so many; auto lets the masters choose")
     .option("--allow-pause", "even if a split pauses its shard for more than 5 s")
     .option("--wait", "wait until the keyspace has its shards")
@@ -72,6 +79,10 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .option("--witnesses <number>", "members per shard that vote and hold no data")
     .option("--place <rule...>", "new placement rules, which replace the existing ones")
     .option("--no-place", "remove the placement rules")
+    .option(
+      "--change-log [size]",
+      "keep a log for the change feed, of this size for each shard (4MiB at first); off ends it",
+    )
     .option("--force", "even if there are not enough hosts")
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
     .option("--dry-run", "only show the effect")
@@ -88,17 +99,40 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   addObjectVerbs(program, run);
 }
 
-async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {
+async function createKeyspace(call: Call, name: string, flags: CreateFlags): Promise<void> {
+  const { output, admin } = call;
+  const bound = boundOfFlag(flags.changeLog);
+  if (bound !== undefined && flags.wait === false)
+    throw invalid("--change-log must wait for the shards: leave out --no-wait");
+  await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
   const shards = given({ shards: shardsOfFlag(flags.shards), existingShards: flags.existing });
   const options = { app: appWith(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
-  const { created, plan } = await admin.detailed.createKeyspace(name, options);
+  const { created, plan: steps } = await admin.detailed.createKeyspace(name, options);
+  const answers = () => untilCreated(call, async () => (await admin.keyspace(name)).shards);
+  if (bound !== undefined && !dryRun) await answers();
+  const plan = [...steps, ...(await setChangeLog(call, name, bound, dryRun))];
   if (output.json) output.object({ name, created, dryRun, plan });
   else {
     if (!dryRun) output.line(`${created ? "created" : "known already:"} keyspace ${name}`);
     for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
   }
-  if (waits(output, flags)) await untilCreated({ output, admin }, async () => (await admin.keyspace(name)).shards);
+  if (waits(output, flags)) await answers();
+}
+
+/** The hosts check that too, but only after the masters have carried out the rest of the command. */
+async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
+  if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
+  throw new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"));
+}
+
+/** The shards keep this setting, and not the masters. Resolves to the lines for the plan. */
+async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | undefined, dryRun: boolean) {
+  if (bound === undefined) return [];
+  const { withKeyspace } = await import("../common/objects.js");
+  const bytes = dryRun ? bound : await withKeyspace(call, name, (client) => client.setChangeLog(bound));
+  if (bytes === 0) return [`keyspace ${name} keeps no change log, and the cursors of its readers end`];
+  return [`keyspace ${name} keeps a change log${bytes === true ? "" : ` of ${bytesText(bytes)} for each shard`}`];
 }
 
 async function listKeyspaces(output: Output, admin: MasterClient): Promise<void> {
@@ -141,14 +175,20 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
   );
 }
 
-async function changeKeyspace({ output, admin }: Call, name: string, flags: ChangeFlags): Promise<void> {
+async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Promise<void> {
+  const { output, admin } = call;
+  const bound = boundOfFlag(flags.changeLog);
   const shards = shardsOfFlag(flags.shards);
   if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
     throw invalid(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }
   const growth = given({ shards, allowPause: flags.allowPause });
   const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...orderOf(flags) };
-  const result = { name, dryRun: flags.dryRun === true, plan: await admin.changeKeyspace(name, change) };
+  const dryRun = flags.dryRun === true;
+  await checkChangeLogLevel(admin, bound);
+  const isOnlyLog = bound !== undefined && Object.keys({ ...membersOfFlags(flags), ...growth }).length === 0;
+  const steps = isOnlyLog ? await admin.keyspace(name).then(() => []) : await admin.changeKeyspace(name, change);
+  const result = { name, dryRun, plan: [...steps, ...(await setChangeLog(call, name, bound, dryRun))] };
   await tell(output, result);
   if (flags.wait !== true || result.dryRun) return;
   const keyspace = await untilGrown({ output, admin }, name);

@@ -10,7 +10,11 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
     .command("serve [module]")
     .description("run a module of objects with its master and host, and keep all data in one directory")
     .option("--shards <number>", "shards of the keyspace main at the first start, or auto to let it grow (default 12)")
-    .option("--storage <kind>", "where it keeps its objects, fixed at the first start: disk or memory (default)");
+    .option("--storage <kind>", "where it keeps its objects, fixed at the first start: disk or memory (default)")
+    .option(
+      "--change-log [size]",
+      "keep a log for the change feed, of this size for each shard (4MiB at first); off ends it",
+    );
   addSettings(serve, "serve").action((module: string | undefined, flags: Flags) =>
     run(async ({ output, configPath }) => {
       const { runServe } = await import("../serve/run-serve.js");

@@ -1,5 +1,6 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
 import { checkStorage } from "../../../shared/types/storage.js";
+import { boundOfFlag } from "../../server/change-log.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { shardsOfFlag } from "../common/shard-count.js";
@@ -11,9 +12,10 @@ export async function runServe(
   flags: Flags,
   configPath: string | undefined,
 ): Promise<never> {
-  const { shards, storage, ...settings } = flags;
+  const { shards, storage, changeLog, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
-  const serving = { output, module, shards: shardsOfFlag(shards), storage: checkStorage(storage), config };
+  const keyspace = { shards: shardsOfFlag(shards), storage: checkStorage(storage), changeLog: boundOfFlag(changeLog) };
+  const serving = { output, module, ...keyspace, config };
   if (config.values.masters !== undefined) {
     const { runCluster } = await import("../cluster/run-cluster.js");
     return await runCluster(serving);

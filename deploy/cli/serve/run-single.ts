@@ -2,6 +2,7 @@
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
+import type { ChangeLogBound } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
 import { asMain, MAIN } from "../../server/names.js";
 import { SINGLE_DEFAULTS, SINGLE_KEYS, securityOf } from "../../server/settings.js";
@@ -22,6 +23,7 @@ interface Serving {
   readonly module: string | undefined;
   readonly shards: number | "auto" | undefined;
   readonly storage: ObjectStorage | undefined;
+  readonly changeLog: ChangeLogBound | undefined;
   readonly config: LoadedConfig<"serve">;
 }
 
@@ -29,7 +31,7 @@ const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "
 
 /** Runs until the process is told to stop, and then ends it. */
 export async function runSingle(serving: Serving): Promise<never> {
-  const { output, module, shards, storage, config } = serving;
+  const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
   const logger = loggerOf(output, values.logLevel);
   const life = new ProcessLife(output.json);
@@ -47,7 +49,17 @@ export async function runSingle(serving: Serving): Promise<never> {
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     };
     const { signal, fatal: onFatal } = life;
-    const starting = startSingle({ settings: values, apps, shards, storage, calls, logger, signal, onFatal });
+    const starting = startSingle({
+      settings: values,
+      apps,
+      shards,
+      storage,
+      changeLog,
+      calls,
+      logger,
+      signal,
+      onFatal,
+    });
     // A signal may come while it starts.
     life.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
@@ -64,12 +76,16 @@ function foundingText({ data, host }: Serving["config"]["values"]): string {
   return `${what}. It shares no data with any other machine. If ${host} is to be one machine of several, ${next}`;
 }
 
-function warningsOf({ config: { origins, warnings }, shards, storage }: Serving, hasMain: boolean): string[] {
+function warningsOf(
+  { config: { origins, warnings }, shards, storage, changeLog }: Serving,
+  hasMain: boolean,
+): string[] {
   const unused = Object.entries(origins).filter(([key, origin]) => origin !== "default" && !USED.has(key));
   return [
     ...warnings,
     ...unused.map(([key, origin]) => `${key} (from ${origin}) has no effect in a deployment of one process`),
     ...(storage === undefined || hasMain ? [] : ["--storage has no effect without a module of objects"]),
+    ...(changeLog === undefined || hasMain ? [] : ["--change-log has no effect without a module of objects"]),
     ...(shards === undefined || hasMain ? [] : ["--shards has no effect without a module of objects"]),
   ];
 }

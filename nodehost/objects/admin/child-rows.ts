@@ -6,6 +6,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
 import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
+import { CHANGES } from "../state/change-log.js";
 import { LEFT_OUT } from "../state/data-changes.js";
 import type { IndexSet } from "../state/index-sets.js";
 import { readRefs } from "../state/stored-object.js";
@@ -81,6 +82,9 @@ export class ChildRows {
       case "staged":
       case "garbage":
       case "counters":
+        return true;
+      // Both children get the whole change log, so a position in the parent is one in each child.
+      case CHANGES:
         return true;
       case "indexSets":
         this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));

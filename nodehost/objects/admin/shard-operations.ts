@@ -61,6 +61,7 @@ import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { takeAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
+import { readChanges, setChangeLog } from "./feed.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
 import { freeze, retire, thaw } from "./split-orders.js";
@@ -176,6 +177,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     work: "objectOperation",
     run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
   },
+  changeLog: { work: "shardOperation", run: setChangeLog },
+  changes: { work: "shardOperation", run: readChanges },
   hold: { work: "control", run: (hold, request) => commitHold(hold, HoldState.Active, request) },
   release: {
     work: "control",
@@ -327,7 +330,7 @@ function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "
 
 export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
   const { shardId, machine } = shard;
-  const { tasks, outbox, announced, written } = machine;
+  const { tasks, outbox, announced, written, changeLog: log } = machine;
   const timers = machine.data.timers.count + tasks.timers;
   const failing = [
     ...tasks.stopped,
@@ -343,6 +346,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(isPaused(machine) && { isPaused: true }),
     ...(!mayRun("command", machine) && { isFrozen: true }),
+    ...(log && { changeLog: { bytesMax: log.bytesMax, bytes: log.end - log.start, sinceMs: log.sinceMs } }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
       [...announced]

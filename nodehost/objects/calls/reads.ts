@@ -21,6 +21,7 @@ import { encodeValue, type Tree } from "../../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
 import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
+import { watchChanges } from "../admin/feed.js";
 import { type Application, stateOf } from "../run/application.js";
 import { removedError } from "../run/executor.js";
 import { checkNotTooNew, checkStillRuns, mayRun, refusalOf, stops, verdictOf, type Work } from "../run/gate.js";
@@ -194,6 +195,7 @@ export class Reads {
     const { admission, splitCalls } = this.#parts;
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
+    if (isOperationCall(call) && call.name === "changes") return watchChanges(this.#replica, call.args, options);
     const followed = isOperationCall(call) && call.name === "follow" ? OPERATIONS.follow.parse(call.args) : undefined;
     const here = (left: ObjectWatchOptions): Values =>
       followed === undefined ? this.#watchQuery(call, left) : this.#watchEnd(followed, call, left);

@@ -61,6 +61,8 @@ export interface LedShards {
   aheadMs: Peak;
   frozen: number;
   frozenMs: number;
+  /** The sum of the sizes, and the shortest reach. */
+  changeLog?: ShardFigures["changeLog"];
   readonly budgets: Record<ShardBudget, Peak>;
 }
 
@@ -261,6 +263,10 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.aheadMs = higher(led.aheadMs, figures.aheadMs);
   if (figures.frozenMs !== undefined) led.frozen += 1;
   led.frozenMs = Math.max(led.frozenMs, figures.frozenMs ?? 0);
+  if (figures.changeLog !== undefined) {
+    const { bytes = 0, reachMs = Number.POSITIVE_INFINITY } = led.changeLog ?? {};
+    led.changeLog = { bytes: bytes + figures.changeLog.bytes, reachMs: Math.min(reachMs, figures.changeLog.reachMs) };
+  }
   for (const name of Object.keys(led.budgets) as ShardBudget[]) {
     led.budgets[name] = higher(led.budgets[name], figures.budgets[name]);
   }

@@ -30,9 +30,6 @@ const DATA_GAUGES = [
 
 /** All metrics, also those without any series. */
 export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Measurement): MetricFamily[] {
-  const gauge = (name: string, help: string, samples: readonly MetricSample[]): MetricFamily => {
-    return { name: `drumline_${name}`, help, kind: "gauge", samples };
-  };
   const ofKeyspaces = (read: (led: LedShards) => number): MetricSample[] =>
     [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
   return [
@@ -90,6 +87,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
         Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
       ),
     ),
+    ...changeLogMetrics(keyspaces),
     {
       name: "drumline_object_runs_total",
       help: "Runs of commands, queries, alarms and effects, by keyspace, type, method and outcome: returned, refused, failed or rejected",
@@ -105,6 +103,29 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
       samples: runs.flatMap(histogramOf),
     },
   ];
+}
+
+/** A keyspace without a change log has no series. */
+function changeLogMetrics(keyspaces: Measurement["keyspaces"]): MetricFamily[] {
+  const logs = [...keyspaces].flatMap(([keyspace, { changeLog }]) =>
+    changeLog ? { labels: { keyspace }, ...changeLog } : [],
+  );
+  return [
+    gauge(
+      "object_change_log_bytes",
+      "Size of the change logs, by keyspace",
+      logs.map(({ labels, bytes }) => ({ labels, value: bytes })),
+    ),
+    gauge(
+      "object_change_log_seconds",
+      "How far back the shortest change log reaches, by keyspace. A reader that is further behind must start again",
+      logs.map(({ labels, reachMs }) => ({ labels, value: reachMs / MS_PER_SECOND })),
+    ),
+  ];
+}
+
+function gauge(name: string, help: string, samples: readonly MetricSample[]): MetricFamily {
+  return { name: `drumline_${name}`, help, kind: "gauge", samples };
 }
 
 function labelsOf({ keyspace, type, method }: Row<object>): MetricLabels {

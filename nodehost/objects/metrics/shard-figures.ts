@@ -39,6 +39,8 @@ export interface ShardFigures {
   readonly aheadMs: number;
   /** How long a split has kept the shard from taking calls; undefined if it takes them. */
   readonly frozenMs: number | undefined;
+  /** The size of the change log, and how far it reaches back; undefined while it is off. */
+  readonly changeLog?: { readonly bytes: number; readonly reachMs: number } | undefined;
   /** The used share of each budget. At 1 the shard begins to refuse work. */
   readonly budgets: Readonly<Record<ShardBudget, number>>;
 }
@@ -72,7 +74,7 @@ export class ShardGauge {
       return undefined;
     }
     const { machine } = this.#replica;
-    const { tasks, outbox } = machine;
+    const { tasks, outbox, changeLog: log } = machine;
     const objects = machine.counts();
     let unfilled = 0;
     let leftOut = 0;
@@ -101,6 +103,7 @@ export class ShardGauge {
       waitingMs: this.#waitingMs(),
       aheadMs: aheadMs(this.#replica),
       frozenMs: this.#workers.splitCalls.frozenMs,
+      changeLog: log && { bytes: log.end - log.start, reachMs: Math.max(0, shardTime(this.#replica) - log.sinceMs) },
       budgets: this.#budgets(),
     };
   }

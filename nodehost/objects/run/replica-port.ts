@@ -56,6 +56,8 @@ export interface ReplicaPort {
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
   /** True if this replica of the shard was removed from its members, and so never runs again. */
   wasRemoved(replicaId: number): boolean;
+  /** Rises when the shard is recovered or restored, after which its log indexes can repeat. A child begins with 0. */
+  lineage(): number;
   readonly capacity: ShardCapacity;
   /** `onlyDeletes`: the replica accepts only deletions, and the caller has made sure that the entry adds nothing. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;

@@ -8,6 +8,7 @@
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import type { ChangeLog } from "./change-log.js";
 import type { Versions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
@@ -46,6 +47,7 @@ export interface TaskState {
   readonly tasks: TaskStore;
   readonly outbox: Outbox;
   readonly givenUp: GivenUpEffects;
+  readonly changeLog?: ChangeLog | undefined;
   /** The committed time of the shard. */
   readonly timeMs: number;
   readonly listener:
@@ -144,6 +146,7 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
   for (const { id, retryMs, error } of changed) {
     const task = tasks.remove(id);
     if (task === undefined) continue;
+    parts.changeLog?.addTask(task);
     if (retryMs > 0) {
       const unclaimed = task.kind === TaskKind.Effect ? { ...task, runner: 0 } : task;
       tasks.add(unclaimed, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
@@ -151,7 +154,9 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
     else if (task.kind === TaskKind.Ask) send(parts, replyTo(task, DROPPED_ASK));
   }
   for (const { type, key } of removed) {
-    data.remove(data.tables.objects.get(type, key));
+    const stored = data.tables.objects.get(type, key);
+    parts.changeLog?.addRemoval(stored);
+    data.remove(stored);
     tasks.setAlarm(type, key, null);
   }
   return missed;

@@ -142,7 +142,7 @@ function readRow(r: ValueReader): RowChange {
   return [r.text(), r.latin1()];
 }
 
-function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {
+export function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {
   w.varint(texts.length);
   for (const text of texts) w.text(text);
   return w;

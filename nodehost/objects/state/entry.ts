@@ -32,6 +32,7 @@
  *   thaw       (27)
  *   retire     (28)
  *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
+ *   changeLog  (31) turns the change log on or off, or sets its bound: change-log.ts
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -74,6 +75,7 @@ export const EntryKind = {
   Thaw: 27,
   Retire: 28,
   Replace: 30,
+  ChangeLog: 31,
 } as const;
 
 export const OUTCOME_KINDS: readonly number[] = [

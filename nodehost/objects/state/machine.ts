@@ -38,6 +38,7 @@ import {
   send,
   type TaskState,
 } from "./apply-tasks.js";
+import { ChangeLog, type ChangeLogHead, readChangeLogEntry } from "./change-log.js";
 import { readDeclare, readFill, readIndexPage, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
@@ -154,6 +155,7 @@ export abstract class ShardMachine {
   #level = FIRST_LEVEL;
   #holds: Holds = [];
   #split = NEVER_SPLIT;
+  #changeLog: ChangeLog | undefined;
   #replayBytes = 0;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions = {}) {
@@ -188,8 +190,13 @@ export abstract class ShardMachine {
     return this.#holds;
   }
 
-  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep" | "keepVersions"> {
+  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep" | "keepVersions" | "discardChanges"> {
     return this.#data;
+  }
+
+  /** Undefined while the log is off. */
+  get changeLog(): Readonly<Omit<ChangeLog, `add${string}` | "endEntry" | "resize">> | undefined {
+    return this.#changeLog;
   }
 
   get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes" | "clients"> {
@@ -293,7 +300,11 @@ export abstract class ShardMachine {
   }
 
   protected applyAll(entries: readonly SmEntry[]): readonly Result[] {
-    return entries.map((entry) => this.#apply(entry));
+    return entries.map((entry) => {
+      const result = this.#apply(entry);
+      this.#changeLog?.endEntry(entry.cmd);
+      return result;
+    });
   }
 
   /** The compiler demands a row for each kind of entry. entry.ts has their bytes. */
@@ -332,6 +343,7 @@ export abstract class ShardMachine {
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
     IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
+    ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
     Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
@@ -450,6 +462,21 @@ export abstract class ShardMachine {
     this.#data.indexSets.declare(declared.type, declared, declared.checksums);
   }
 
+  #setChangeLog(r: ValueReader): void {
+    const head = readChangeLogEntry(r, this.#index);
+    if (head.bytesMax > 0) {
+      this.#changeLog ??= this.#openChangeLog(head);
+      this.#changeLog.resize(head.bytesMax);
+    } else if (this.#changeLog !== undefined) {
+      this.#data.discardChanges(this.#changeLog);
+      this.#changeLog = undefined;
+    }
+  }
+
+  #openChangeLog(head: ChangeLogHead): ChangeLog {
+    return new ChangeLog(head, this.#data.tables.rows, () => this.#answers.timeMs);
+  }
+
   #taskState(): TaskState {
     const { timeMs } = this.#answers;
     return {
@@ -457,6 +484,7 @@ export abstract class ShardMachine {
       tasks: this.#tasks,
       outbox: this.#outbox,
       givenUp: this.#givenUp,
+      changeLog: this.#changeLog,
       timeMs,
       listener: this.listener,
     };
@@ -514,9 +542,11 @@ export abstract class ShardMachine {
       if (outcome.stateChange === StateChange.Removed) this.#data.remove(before);
       else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, isAwaited);
     }
+    this.#changeLog?.addOutcome(outcome, before);
     for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
       const task = this.#tasks.remove(id);
+      this.#changeLog?.addTask(task);
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
     }
     if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
@@ -592,6 +622,7 @@ export abstract class ShardMachine {
       holds: this.#holds,
       suspects: new Map(this.#tasks.suspects),
       split: this.#split,
+      changeLog: this.#changeLog?.head(),
     };
   }
 
@@ -636,6 +667,7 @@ export abstract class ShardMachine {
     // The first snapshot of a child also names the suspects of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
+    this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
     this.#level = FIRST_LEVEL;
     this.#raise(head.level);
     this.listener?.onRestored();
@@ -650,6 +682,7 @@ export abstract class ShardMachine {
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
     this.#givenUp = new GivenUpEffects();
+    this.#changeLog = undefined;
   }
 
   #newTasks(): TaskStore {

@@ -9,6 +9,7 @@
  *   staged   id → Staged: rows that an import has sent ahead of their object
  *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
  *   timers, due: timer-rows.ts
+ *   changes: change-log.ts
  *   versions, census: version-counts.ts
  *   counters "ids" → the last number given out
  *
@@ -31,6 +32,7 @@ import { ObjectTable } from "../table/object-table.js";
 import type { Table } from "../table/port.js";
 import { RowTable } from "../table/row-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
+import { CHANGES, type ChangeLog } from "./change-log.js";
 import {
   type CollectionChange,
   type DataChanges,
@@ -303,6 +305,11 @@ export class ShardData {
     }
   }
 
+  /** Sweeps then remove the segments of a change log that was turned off. */
+  discardChanges({ keyStart }: ChangeLog): void {
+    this.#addGarbage(CHANGES, keyStart);
+  }
+
   #setEntries(stored: Stored, entries: readonly string[]): void {
     const { collections = [], incarnation = 0, baseVersion = 0 } = stored.refs ?? {};
     const refs = refsOf(collections, entries, incarnation, baseVersion);
@@ -345,7 +352,7 @@ export class ShardData {
     this.#listener.onEnded(incarnation);
   }
 
-  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS, start: string): void {
+  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS | typeof CHANGES, start: string): void {
     this.#rows.set("garbage", start, prefix);
     this.#listener.onMaintenanceDue();
   }

@@ -4,16 +4,17 @@
  * effect that was given up (given-up.ts), in this order. Objects and rows have no order among themselves, so the
  * snapshots of equal replicas may differ.
  *
- *   head    u8 version (1 to 5); varints: log index, time, last task id, last message number; varint count, each a
+ *   head    u8 version (1 to 6); varints: log index, time, last task id, last message number; varint count, each a
  *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
  *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
  *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages,
- *           from version 3 of rows, and from version 4 of effects that were given up; in version 5 the state of its
- *           last split (split.ts)
+ *           from version 3 of rows, and from version 4 of effects that were given up; in version 6 the head of its change
+ *           log (change-log.ts); from version 5 the state of its last split (split.ts), if it has had one
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
  * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It
- * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split.
+ * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split. It
+ * writes version 6 while its change log is on.
  *
  * The first snapshot of a child is written before its numbers are known. They are `UNCOUNTED`, and an empty frame ends
  * each part.
@@ -24,6 +25,7 @@ import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { type ClientView, writeClient } from "./answers.js";
+import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
 import {
   type Announcements,
   FIRST_LEVEL,
@@ -65,6 +67,7 @@ export interface SnapshotHead {
   readonly holds: Holds;
   readonly suspects: ReadonlyMap<number, number>;
   readonly split: SplitState;
+  readonly changeLog?: ChangeLogHead | undefined;
 }
 
 /** Everything in a snapshot. */
@@ -114,7 +117,8 @@ export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signa
 /** The head, with the number of frames in each of the other parts. */
 export type HeadView = SnapshotHead & Readonly<Record<Section, { readonly length: number }>>;
 
-export function versionOf({ level, rows, givenUp, split }: HeadView): number {
+export function versionOf({ level, rows, givenUp, split, changeLog }: HeadView): number {
+  if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
   return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
@@ -134,13 +138,14 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
   if (versionOf(view) > 2) w.varint(view.rows.length);
   if (versionOf(view) > 3) w.varint(view.givenUp.length);
-  return versionOf(view) > 4 ? writeSplit(w, view.split) : w;
+  if (view.changeLog !== undefined) writeChangeLogHead(w, view.changeLog);
+  return view.split.splitId > 0 ? writeSplit(w, view.split) : w;
 }
 
 /** Also reads the numbers of the other parts. */
 export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
-  if (version < 1 || version > 5) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
+  if (version < 1 || version > 6) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -158,7 +163,8 @@ export function readHead(r: ValueReader): HeadView {
     sent: { length: r.varint() },
     rows: { length: version > 2 ? r.varint() : 0 },
     givenUp: { length: version > 3 ? r.varint() : 0 },
-    split: version > 4 ? readSplit(r) : NEVER_SPLIT,
+    ...(version > 5 && { changeLog: readChangeLogHead(r) }),
+    split: version === 5 || (version > 5 && !r.isAtEnd) ? readSplit(r) : NEVER_SPLIT,
   };
 }
 

@@ -1,7 +1,9 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
 import { OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../input/arguments.js";
-import { checkKey } from "../../objects/define.js";
+import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
+import { checkKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
+import { stoppable } from "../../objects/handle.js";
 import {
   type AmendedCounts,
   type FailureReport,
@@ -13,9 +15,17 @@ import {
 } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
+import {
+  checkChangesOptions,
+  explainOldHost,
+  Feed,
+  type FeedOptions,
+  type FeedPort,
+  type RecordBatch,
+} from "./feed.js";
 import { acrossSplits, type KeyedShards, type SendWithId, writePage } from "./import-route.js";
 import { findFailures, inspectObject, type Links } from "./inspect.js";
-import { pagesOfEach } from "./successors.js";
+import { askEach, pagesOfEach } from "./successors.js";
 import {
   exportShards,
   type ImportCounts,
@@ -28,6 +38,7 @@ import {
 /** How the shards of one keyspace are reached. */
 export interface AdministrationParts extends KeyedShards {
   links(): Links;
+  feed(): Promise<FeedPort>;
   /** The time of the hosts. Undefined without hosts. */
   time?(): number;
   shardIds(): Promise<readonly ShardId[]>;
@@ -96,6 +107,34 @@ export class Administration {
       },
       options ?? {},
     );
+  }
+
+  /** Yields the changes of objects and rows, in batches. */
+  changes<Type extends ObjectDefinition | string = string>(
+    options: ChangesOptions<Type> = {},
+  ): ObjectWatch<ChangeBatch<ObjectChange<Type>>> {
+    const checked = checkChangesOptions(options);
+    const batches: ObjectWatch<unknown> = stoppable((left) => this.#feed(checked, false, left));
+    return batches as ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
+  }
+
+  /** @internal */
+  recordChanges(options: FeedOptions = {}): AsyncGenerator<RecordBatch> {
+    return this.#feed(options, true);
+  }
+
+  async *#feed(options: FeedOptions, asRecords: boolean, left?: AbortSignal): AsyncGenerator<RecordBatch> {
+    yield* new Feed(await this.#parts.feed(), options, asRecords).batches(left);
+  }
+
+  /** @internal */
+  async setChangeLog(bound: number | true): Promise<number> {
+    const set = (shardId: ShardId): Promise<number> => this.#operate(shardId, "changeLog", bound);
+    try {
+      return Math.min(...(await askEach(this.#parts.successors, await this.#parts.shardIds(), set)));
+    } catch (error) {
+      throw explainOldHost(error);
+    }
   }
 
   /** Runs failing tasks again now, and resolves to their number. */

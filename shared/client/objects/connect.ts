@@ -6,6 +6,7 @@
 import { Access, type ClientAccess, type OwnHost } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { slotOf } from "../../codec/slots.js";
+import { createPlainEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
 import { isApiAddress, splitList } from "../../input/host-port.js";
 import type { Names } from "../../input/option-names.js";
@@ -117,7 +118,7 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
-  #isClosed = false;
+  readonly #closing = new AbortController();
 
   /** @internal */
   constructor(
@@ -131,6 +132,17 @@ export class KeyspaceClient extends Administration implements ObjectClient {
       successors,
       links: () => this.#links,
       time: () => registry.time(),
+      feed: async () => {
+        const shards = () => slots.ranges(timeoutMs);
+        return {
+          route: this.#route,
+          successors,
+          closed: this.#closing.signal,
+          shards,
+          now: createPlainEnv().wallClockMs,
+          sleep,
+        };
+      },
       shardIds: () => this.#shardIds(),
       shardOf: (key) => this.#shardOf(key),
       withId: (shardId, use) =>
@@ -300,11 +312,15 @@ export class KeyspaceClient extends Administration implements ObjectClient {
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.#closing.abort();
     for (const attachment of this.#attachments) void attachment.close();
     this.#slots.close();
     this.#shards.close();
     this.#registry.close();
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
   }
 
   get #links(): Links {

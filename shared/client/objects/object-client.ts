@@ -1,5 +1,6 @@
 /** The interface of a client of objects. `connect` and `open` return one, and `TestObjects` is one. */
 
+import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/define.js";
 import type { FindOptions, Hit, IndexName } from "../../objects/find.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
@@ -15,6 +16,7 @@ import type { IndexInput } from "../../objects/order.js";
 import type { Attachment, WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../index.js";
+import type { FeedOptions, RecordBatch } from "./feed.js";
 import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
 import type { ImportCounts, ImportOptions } from "./transfer.js";
 
@@ -175,6 +177,40 @@ export interface ObjectClient {
    * the number of objects written. Needs role admin.
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
+
+  /**
+   * The change feed: yields every existing object and row, and then their changes. A reader that applies the batches in
+   * order ends up with what the keyspace has. A change may come twice, and states in between may be left out.
+   *
+   * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without a
+   * gap: empty the mirror then, and start again without `after`. After an error with `retryable`, start again with the
+   * last cursor.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * const balances = new Map<string, number>();
+   * for await (const { changes, caughtUp } of drumline.changes({ types: [Account] })) {
+   *   for (const change of changes) {
+   *     if (change.removed) balances.delete(change.key);
+   *     else balances.set(change.key, change.state.balance);
+   *   }
+   *   if (caughtUp) break;
+   * }
+   * ```
+   */
+  changes<Type extends ObjectDefinition | string = string>(
+    options?: ChangesOptions<Type>,
+  ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
+
+  /** Like `changes`, with all that an export has, and with marks. @internal */
+  recordChanges(options?: FeedOptions): AsyncGenerator<RecordBatch>;
+
+  /** Gives each shard this bound for its change log: 0 for none, `true` for any. Resolves to the lowest. @internal */
+  setChangeLog(bound: number | true): Promise<number>;
 
   /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
   retry(selection?: TaskSelection, options?: { readonly dryRun?: boolean }): Promise<number>;

@@ -4,6 +4,7 @@
  * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
  * can be followed. A list of shards has each slot once, although the children of a split may arrive one by one.
  */
+import { defined } from "../../assert.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
 import type { RegistryShard, ShardSlots } from "../../types/control.js";
@@ -123,6 +124,15 @@ export class SlotMap {
       if (shardIds !== undefined) return shardIds;
       await this.#changed(signal, keyspace);
     }
+  }
+
+  /** Like `shards`, with their slots. It sets no timer if they are known. */
+  async ranges(timeoutMs: number): Promise<readonly (ShardSlots & { readonly shardId: ShardId })[]> {
+    const shardIds = this.#listed(this.#slots()) ?? (await this.shards(AbortSignal.timeout(timeoutMs)));
+    return shardIds.map((shardId) => ({
+      shardId,
+      ...defined(this.#ranges.get(shardId), "the slots of a listed shard"),
+    }));
   }
 
   /** The shards that share exactly these slots. Undefined while one is missing, or has lost a part of its range. */

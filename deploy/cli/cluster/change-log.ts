@@ -1,0 +1,41 @@
+/** `--change-log` of `serve` on several machines. */
+import { connect } from "../../../nodehost/objects.js";
+import type { ClientAccess } from "../../../shared/access/index.js";
+import { MasterClient } from "../../../shared/client/index.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { sleep } from "../../../shared/env/real-env.js";
+import { errorText } from "../../../shared/errors.js";
+import type { ChangeLogBound } from "../../server/change-log.js";
+import { MAIN } from "../../server/names.js";
+
+const RETRY_MS = 1_000;
+
+interface Options {
+  /** Addresses of the admin APIs. */
+  readonly masters: readonly string[];
+  readonly access: ClientAccess;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** Tries until it succeeds, because the keyspace may not exist yet, or other machines may await their upgrade. */
+export async function applyChangeLog(
+  bound: ChangeLogBound,
+  { masters, access, logger, signal }: Options,
+): Promise<void> {
+  const admin = new MasterClient(masters, access);
+  for (let said = ""; !signal.aborted; await sleep(RETRY_MS, signal)) {
+    try {
+      const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
+      const client = await connect(addresses, { ...access, keyspace: MAIN });
+      const bytesMax = await client.setChangeLog(bound).finally(() => client.close());
+      logger.info({ bytesMax }, `the change log of keyspace ${MAIN} is ${bytesMax === 0 ? "off" : "on"}`);
+      break;
+    } catch (error) {
+      const waiting = errorText(error);
+      if (waiting !== said && !signal.aborted) logger.warn({ waiting }, "--change-log is not applied yet");
+      said = waiting;
+    }
+  }
+  admin.close();
+}

@@ -1,0 +1,36 @@
+/** The option `changeLog` of `open`, which is also the flag `--change-log`. */
+import { invalid } from "../../shared/input/arguments.js";
+import { LIMITS } from "../../shared/limits.js";
+
+/** Bytes for each shard. 0 turns the log off, and `true` turns it on without changing a size that was set. */
+export type ChangeLogBound = number | true;
+
+export const CHANGE_LOG_SIZES = 'a size from 1KiB to 1GiB, such as "64MiB"';
+
+const UNITS: Readonly<Record<string, number>> = {
+  b: 1,
+  kb: 1e3,
+  mb: 1e6,
+  gb: 1e9,
+  kib: 2 ** 10,
+  mib: 2 ** 20,
+  gib: 2 ** 30,
+};
+
+/** Undefined unless the value is a boolean or a size. */
+export function boundOf(value: unknown): ChangeLogBound | undefined {
+  if (typeof value === "boolean") return value || 0;
+  if (typeof value !== "string" && typeof value !== "number") return undefined;
+  const [, digits, unit = "b"] = /^(\d+(?:\.\d+)?) ?([a-z]{1,3})?$/.exec(String(value).trim().toLowerCase()) ?? [];
+  const bytes = Math.floor(Number(digits) * (UNITS[unit] ?? 0));
+  return bytes >= LIMITS.changeLogBytesMin && bytes <= LIMITS.changeLogBytesMax ? bytes : undefined;
+}
+
+/** Undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
+export function boundOfFlag(flag: unknown): ChangeLogBound | undefined {
+  const bound = boundOf(flag === "off" ? false : flag === "on" || flag);
+  if (flag === undefined || bound !== undefined) return bound;
+  throw invalid(
+    `--change-log is followed by ${JSON.stringify(flag)}, expected nothing, on, off, or ${CHANGE_LOG_SIZES}`,
+  );
+}

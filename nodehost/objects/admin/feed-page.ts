@@ -1,0 +1,253 @@
+/**
+ * Collects one page of the change feed: the present values of what the items of the log name, and then the next objects of
+ * the first listing.
+ *
+ * Invariants: a page is made in one synchronous step, so all its values are of one log index. Each page makes progress.
+ * An item is delivered even if the listing has not reached its object, because a reader that has gone back to an older
+ * cursor may have that object already.
+ */
+import { slotOf } from "../../../shared/codec/slots.js";
+import type { ChangesRequest } from "../../../shared/objects/changes.js";
+import {
+  type EncodedChange,
+  type EncodedRow,
+  type EncodedTimer,
+  sizeOfRow,
+  sizeOfTimer,
+} from "../../../shared/objects/operations.js";
+import { decodeRowKey, justAfter } from "../../../shared/objects/order.js";
+import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { type ChangeItem, type ChangeLog, ItemKind } from "../state/change-log.js";
+import type { ShardMachine } from "../state/machine.js";
+import {
+  baseVersionOf,
+  bytesOfRow,
+  collectionOf,
+  type Stored,
+  valueOfRow,
+  versionOfRow,
+} from "../state/stored-object.js";
+import { EXPIRY_LABEL } from "../state/task.js";
+import { objectOf } from "../state/task-store.js";
+import type { Listing, Progress } from "./feed-position.js";
+import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from "./timer-transfer.js";
+
+/** A page ends at the first of these, so that it holds the event loop for only a few milliseconds. */
+export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: 512 * 1024, logBytes: 256 * 1024 } as const;
+/** The parts of an object are its collections and its timers. No collection has this name. */
+const TIMERS = "";
+const SCANNED_KEYS = 256;
+
+type ObjectName = Pick<Stored, "type" | "key">;
+
+/** The changes of one existing object. An undefined value stands for a deleted row or timer. */
+interface Draft {
+  readonly stored: Stored;
+  readonly state: Uint8Array;
+  reset: boolean;
+  readonly collections: Map<string, { readonly cleared: boolean; readonly rows: Map<string, EncodedRow | undefined> }>;
+  readonly timers: Map<string, EncodedTimer | undefined>;
+}
+
+export class FeedPage {
+  readonly #machine: ShardMachine;
+  readonly #request: ChangesRequest;
+  readonly #drafts = new Map<string, Draft>();
+  readonly #removed = new Map<string, ObjectName>();
+  #bytes = 0;
+  #keys = 0;
+
+  constructor(machine: ShardMachine, request: ChangesRequest) {
+    this.#machine = machine;
+    this.#request = request;
+  }
+
+  /** The log comes first, so that a long listing does not let the reader fall out of it. */
+  fill(log: Pick<ChangeLog, "itemsFrom">, from: Progress): Progress {
+    const { listing } = from;
+    let { offset, afterKey } = from;
+    for (const item of log.itemsFrom(offset)) {
+      if (offset - from.offset >= FEED_PAGE.logBytes) return { offset, afterKey, listing };
+      if (this.wants(item)) {
+        const addsNothing = item.kind === ItemKind.State && this.#drafts.has(objectOf(item));
+        if (this.#isFull && !addsNothing) return { offset, afterKey, listing };
+        afterKey = this.#addItem(item, afterKey);
+        if (afterKey !== undefined) return { offset, afterKey, listing };
+      }
+      [offset, afterKey] = [item.end, undefined];
+    }
+    return { offset, afterKey, listing: listing && this.#list(listing) };
+  }
+
+  wants({ kind, type, key }: ChangeItem): boolean {
+    const { firstSlot, lastSlot, asRecords } = this.#request;
+    if (!this.#wantsType(type) || (kind === ItemKind.Timers && !asRecords)) return false;
+    const slot = slotOf(key);
+    return firstSlot <= slot && slot <= lastSlot;
+  }
+
+  changes(): EncodedChange[] {
+    const revision = this.#machine.index;
+    const removed = Array.from(this.#removed.values(), ({ type, key }) => ({
+      type,
+      key,
+      revision,
+      removed: true as const,
+    }));
+    return [...removed, ...Array.from(this.#drafts.values(), (draft) => this.#changeOf(draft))];
+  }
+
+  get #isFull(): boolean {
+    const objects = this.#drafts.size + this.#removed.size;
+    return objects >= FEED_PAGE.objects || this.#keys >= FEED_PAGE.keys || this.#bytes >= FEED_PAGE.bytes;
+  }
+
+  #wantsType(type: string): boolean {
+    return this.#request.types?.includes(type) ?? true;
+  }
+
+  /** Returns the last delivered key if the page has no space for the whole item. */
+  #addItem(item: ChangeItem, afterKey: string | undefined): string | undefined {
+    const { kind, name, keys } = item;
+    const draft = this.#draftOf(item);
+    if (draft === undefined) {
+      if (kind !== ItemKind.Timers) this.#removed.set(objectOf(item), item);
+    } else if (kind === ItemKind.Reset) this.#reset(draft, keys);
+    else if (kind === ItemKind.Cleared) this.#clear(draft, name);
+    else if (kind === ItemKind.Staged) return this.#addPart(draft, name, afterKey);
+    else if (kind !== ItemKind.State)
+      return this.#addKeys(draft, name, afterKey === undefined ? keys : keys.slice(keys.indexOf(afterKey) + 1));
+    return undefined;
+  }
+
+  /** Returns where the listing continues; undefined at its end. */
+  #list(from: Listing): Listing | undefined {
+    if (this.#isFull) return from;
+    let last = from.part === undefined ? from : this.#addObject(from);
+    const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
+    for (const type of types.sort()) {
+      // With one key more than fits, a loop that ends has seen all objects of the type.
+      for (const key of this.#machine.keys(type, type === from.type ? from.key : undefined, FEED_PAGE.objects + 1)) {
+        if (this.#isFull) return last;
+        last = this.#addObject({ type, key });
+      }
+    }
+    return last.part === undefined ? undefined : last;
+  }
+
+  #addObject({ type, key, part: first, afterKey: firstKey }: Listing): Listing {
+    const draft = this.#wantsType(type) ? this.#draftOf({ type, key }) : undefined;
+    if (draft === undefined) return { type, key };
+    if (first === undefined) draft.reset = true;
+    const names = draft.stored.refs?.collections.map(({ name }) => name).sort() ?? [];
+    const parts = (this.#request.asRecords ? [TIMERS, ...names] : names).filter((part) => part >= (first ?? ""));
+    for (const part of parts) {
+      if (this.#isFull && part !== parts[0]) return { type, key, part };
+      const afterKey = this.#addPart(draft, part, part === first ? firstKey : undefined);
+      if (afterKey !== undefined) return { type, key, part, afterKey };
+    }
+    return { type, key };
+  }
+
+  #draftOf(object: ObjectName): Draft | undefined {
+    const known = this.#drafts.get(objectOf(object));
+    const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
+    if (stored === undefined) return known;
+    const state = encodeWith(stored.state, "state", EXACT);
+    // Otherwise each page of an object with a large state would have only one of its rows.
+    if (this.#drafts.size > 0) this.#bytes += state.length + stored.key.length;
+    const draft = { stored, state, reset: false, collections: new Map(), timers: new Map() };
+    this.#drafts.set(objectOf(object), draft);
+    return draft;
+  }
+
+  /** The rows and timers that the page has already are present ones, so they stay right. */
+  #reset(draft: Draft, names: readonly string[]): void {
+    draft.reset = true;
+    for (const name of names) this.#clear(draft, name);
+  }
+
+  #clear({ collections }: Draft, name: string): void {
+    if (!collections.has(name)) this.#keys += 1;
+    collections.set(name, { cleared: true, rows: collections.get(name)?.rows ?? new Map() });
+  }
+
+  /** Adds all rows of a collection, or all timers. */
+  #addPart(draft: Draft, part: string, afterKey: string | undefined): string | undefined {
+    if (afterKey === undefined && part !== TIMERS) this.#clear(draft, part);
+    return this.#addKeys(draft, part, this.#keysOf(draft.stored, part, afterKey));
+  }
+
+  *#keysOf(stored: Stored, part: string, afterKey: string | undefined): Iterable<string> {
+    const head = collectionOf(stored, part);
+    const next = (after: string | undefined): string[] => {
+      if (part === TIMERS) return timerPage(this.#machine, stored, { after }).timers.map(({ name }) => name);
+      const range = { from: after === undefined ? "" : justAfter(after) };
+      return head === undefined ? [] : this.#machine.data.rowKeys(head.id, range, SCANNED_KEYS);
+    };
+    for (let keys = next(afterKey); keys.length > 0; keys = next(keys.at(-1))) yield* keys;
+  }
+
+  /** Adds at least one key. Returns the last one that it has added, unless it has added all. */
+  #addKeys({ stored, collections, timers }: Draft, part: string, keys: Iterable<string>): string | undefined {
+    if (part !== TIMERS && !collections.has(part)) collections.set(part, { cleared: false, rows: new Map() });
+    const rows = collections.get(part)?.rows;
+    let last: string | undefined;
+    for (const key of keys) {
+      if (last !== undefined && this.#isFull) return last;
+      last = key;
+      if ((rows ?? timers).has(key)) continue;
+      this.#keys += 1;
+      this.#bytes += 3 * key.length;
+      if (rows !== undefined) rows.set(key, this.#readRow(stored, part, key));
+      else if (key !== EXPIRY_LABEL) timers.set(key, this.#readTimer(stored, key));
+    }
+    return undefined;
+  }
+
+  #readRow(stored: Stored, name: string, key: string): EncodedRow | undefined {
+    const head = collectionOf(stored, name);
+    const text = head && this.#machine.data.row(head.id, key);
+    if (text === undefined) return undefined;
+    const row = [decodeRowKey(key), bytesOfRow(valueOfRow(text)), versionOfRow(text, baseVersionOf(stored))] as const;
+    this.#bytes += sizeOfRow(row);
+    return row;
+  }
+
+  #readTimer(stored: Stored, label: string): EncodedTimer | undefined {
+    const incarnation = stored.refs?.incarnation ?? 0;
+    if (incarnation === 0) return undefined;
+    const task = this.#machine.tasks.timerOf(incarnation, label);
+    const found = task === undefined ? this.#machine.data.timers.get(incarnation, label) : timerOfTask(task);
+    const timer = found && encodedTimer(found, stored);
+    if (timer !== undefined) this.#bytes += sizeOfTimer(timer);
+    return timer;
+  }
+
+  #changeOf({ stored, state, reset, timers, collections: changed }: Draft): EncodedChange {
+    const { type, key, revision, version } = stored;
+    const { asRecords } = this.#request;
+    const collections = [...changed].flatMap(([name, { cleared, rows }]) => {
+      const { set, deleted } = setAndDeleted(rows);
+      const change = { name, cleared, set, deleted: deleted.map(decodeRowKey) };
+      const last = collectionOf(stored, name)?.last;
+      // In a record, `reset` removes a collection that is gone.
+      return asRecords ? (last === undefined ? [] : { ...change, last }) : change;
+    });
+    const change = { type, key, revision, removed: false, version, state, collections } as const;
+    if (!asRecords) return change;
+    const [alarm, expiry] = [this.#machine.tasks.alarmOf(type, key), this.#readTimer(stored, EXPIRY_LABEL)];
+    return {
+      ...change,
+      reset,
+      ...alarmFields(alarm && exportedTime(alarm), alarm?.provenance),
+      ...(expiry && { expireAt: expiry.time }),
+      ...(timers.size > 0 && { timers: setAndDeleted(timers) }),
+    };
+  }
+}
+
+function setAndDeleted<Value>(values: ReadonlyMap<string, Value | undefined>): { set: Value[]; deleted: string[] } {
+  const set = [...values.values()].filter((value) => value !== undefined);
+  return { set, deleted: [...values.keys()].filter((key) => values.get(key) === undefined) };
+}

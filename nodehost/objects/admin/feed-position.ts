@@ -1,0 +1,98 @@
+/**
+ * The position of a reader of the change feed in one shard. Clients keep these bytes in their cursors, and only hosts
+ * read them.
+ *
+ *   position  varints: id of the log, shard, its lineage, its number of slots, offset, distance to the end of the log,
+ *             checksum at that end; key; u8 1 if the listing is not complete, and then text type, text key, key of the
+ *             part and key of the row
+ *   key       u8 1 and a text, or u8 0
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { ChangeLog } from "../state/change-log.js";
+
+/** The last object that the first listing has delivered. */
+export interface Listing {
+  readonly type: string;
+  readonly key: string;
+  /** If the object is not complete: the collection at which to continue, or "" for its timers. */
+  readonly part?: string | undefined;
+  readonly afterKey?: string | undefined;
+}
+
+/** How far a reader has come. */
+export interface Progress {
+  /** Offset of the next item. */
+  readonly offset: number;
+  /** The last row or timer of that item which was delivered. */
+  readonly afterKey: string | undefined;
+  /** Undefined once the listing is complete. */
+  readonly listing: Listing | undefined;
+}
+
+/** The shard that answers. */
+export interface Source {
+  readonly shardId: number;
+  readonly lineage: number;
+  readonly slots: number;
+}
+
+export interface Position extends Progress, Source {
+  readonly logId: number;
+  /** The end of the log when the page was read, and its checksum. The reader has values from up to there. */
+  readonly seen: number;
+  readonly checksum: number;
+}
+
+type Log = Pick<ChangeLog, "id" | "start" | "end" | "sinceMs" | "checksum" | "checksumAt">;
+
+export function encodePosition(log: Log, source: Source, { offset, afterKey, listing }: Progress): Uint8Array {
+  const w = new ValueWriter().varint(log.id).varint(source.shardId).varint(source.lineage).varint(source.slots);
+  w.varint(offset).varint(log.end - offset);
+  writeKey(w.varint(log.checksum), afterKey).u8(Number(listing !== undefined));
+  if (listing !== undefined) writeKey(writeKey(w.text(listing.type).text(listing.key), listing.part), listing.afterKey);
+  return w.finish();
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function decodePosition(bytes: Uint8Array): Position {
+  const r = new ValueReader(bytes);
+  try {
+    const [logId, shardId, lineage, slots, offset] = [r.varint(), r.varint(), r.varint(), r.varint(), r.varint()];
+    const [seen, checksum, afterKey] = [offset + r.varint(), r.varint(), readKey(r)];
+    const listing =
+      r.u8() === 1 ? { type: r.text(), key: r.text(), part: readKey(r), afterKey: readKey(r) } : undefined;
+    r.end();
+    return { logId, shardId, lineage, slots, offset, seen, checksum, afterKey, listing };
+  } catch (error) {
+    throw error instanceof MalformedError ? invalid("the position in the change log cannot be read") : error;
+  }
+}
+
+/** Throws DL_ERR_CURSOR_EXPIRED unless the log has all that the reader lacks, and the reader nothing that the shard lacks. */
+export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: Source): void {
+  const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
+  if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");
+  const restored = `shard ${shardId} was restored or recovered since, or is a copy`;
+  // Only the child of a split continues another shard. It has fewer slots, and begins with lineage 0.
+  const continues =
+    position.shardId === shardId ? lineage === position.lineage : lineage === 0 && slots < position.slots;
+  if (!continues) throw gap(restored);
+  if (position.offset < log.start) {
+    throw gap(
+      `it is older than the change log of shard ${shardId}, which begins at ${new Date(log.sinceMs).toISOString()}`,
+    );
+  }
+  // A lineage can repeat: a backup may be restored twice, or a directory be replaced with its older copy.
+  if (log.checksumAt(position.seen) !== position.checksum) throw gap(restored);
+}
+
+function writeKey(w: ValueWriter, key: string | undefined): ValueWriter {
+  return key === undefined ? w.u8(0) : w.u8(1).text(key);
+}
+
+function readKey(r: ValueReader): string | undefined {
+  return r.u8() === 1 ? r.text() : undefined;
+}

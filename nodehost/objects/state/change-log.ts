@@ -1,0 +1,258 @@
+/**
+ * The change log of a shard: which objects, rows and timers have changed, without their values
+ * (docs/internals/change-log.md). It is a stream of items, and a position in it is a byte offset. The newest items are in
+ * the head of the snapshot, so most entries touch no table. The others are in segments, which are rows.
+ *
+ *   entry    varint bound in bytes (0 turns the log off), varint time, text that differs each time
+ *   head     varints: id, log index of its entry, bound, first offset, time of that, offset of the tail, checksum; bytes
+ *            of the tail
+ *   segment  under the prefix `changes`: "c", log index of the entry, offset of its end, time → items
+ *   item     u8 kind; for a checksum a varint; otherwise text type and text key, and for all kinds but state also a text
+ *            name, a varint count and texts of keys
+ *
+ * Invariants: no item spans two segments. The items of each entry begin with the checksum of all logged entries before
+ * it, so two logs with the same checksum at an offset have the same history up to there. Only segments that end more than
+ * the bound before the end of the log are trimmed.
+ */
+import { crc32 } from "node:zlib";
+import { defined } from "../../../shared/assert.js";
+import { NONE } from "../../../shared/lazy-list.js";
+import { decodeNumber, encodeNumber, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { Table } from "../table/port.js";
+import { readTexts, writeTexts } from "./data-changes.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { type AppliedOutcome, StateChange } from "./outcome.js";
+import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
+import { TaskKind } from "./task.js";
+import type { Task } from "./task-store.js";
+
+export const CHANGES = "changes";
+
+/** These numbers decide what an entry does, so they must not change. */
+const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedAtOnce: 2048 };
+const ITEM_KEYS_MAX = 64;
+
+/** These numbers are stored. */
+export const ItemKind = {
+  Checksum: 0,
+  /** The object was written or removed. */
+  State: 1,
+  /** The object has lost its timers, and the collections that `keys` names. */
+  Reset: 2,
+  /** The collection `name` has lost its rows. */
+  Cleared: 3,
+  /** An import has replaced the rows of the collection with staged ones, which are too many to name. */
+  Staged: 4,
+  /** These rows of the collection were set or deleted. */
+  Rows: 5,
+  /** The timers with these names, or the alarm, were set or have ended. */
+  Timers: 6,
+} as const;
+
+type ObjectName = Pick<Stored, "type" | "key">;
+
+export interface ChangeItem extends ObjectName {
+  readonly kind: number;
+  readonly name: string;
+  /** Each key occurs once. */
+  readonly keys: readonly string[];
+  /** The offset after the item. */
+  readonly end: number;
+}
+
+export interface ChangeLogHead {
+  /** Differs between the logs of different shards, and each time that a log is turned on. Children inherit it. */
+  readonly id: number;
+  readonly bornIndex: number;
+  readonly bytesMax: number;
+  /** The log has every change from this offset and this time on. */
+  readonly start: number;
+  readonly sinceMs: number;
+  readonly tailStart: number;
+  readonly checksum: number;
+  readonly tail: Uint8Array;
+}
+
+export class ChangeLog {
+  readonly id: number;
+  /** The keys of all its segments begin with this. */
+  readonly keyStart: string;
+  bytesMax: number;
+  start: number;
+  sinceMs: number;
+  checksum: number;
+  readonly #bornIndex: number;
+  readonly #rows: Table<string>;
+  readonly #time: () => number;
+  readonly #tail = new ValueWriter();
+  #tailStart: number;
+  /** The entry that is being applied has added an item. */
+  #isInEntry = false;
+
+  /** `time` is the committed time of the shard. */
+  constructor(head: ChangeLogHead, rows: Table<string>, time: () => number) {
+    this.id = head.id;
+    this.keyStart = `c${encodeNumber(head.bornIndex)}`;
+    this.bytesMax = head.bytesMax;
+    this.start = head.start;
+    this.sinceMs = head.sinceMs;
+    this.checksum = head.checksum;
+    this.#bornIndex = head.bornIndex;
+    this.#rows = rows;
+    this.#time = time;
+    this.#tail.raw(head.tail);
+    this.#tailStart = head.tailStart;
+  }
+
+  get end(): number {
+    return this.#tailStart + this.#tail.length;
+  }
+
+  head(): ChangeLogHead {
+    const { id, bytesMax, start, sinceMs, checksum } = this;
+    const tail = { tailStart: this.#tailStart, tail: this.#tail.take() };
+    return { id, bornIndex: this.#bornIndex, bytesMax, start, sinceMs, checksum, ...tail };
+  }
+
+  /** For an outcome that fits. `before` is the object on which it has run. */
+  addOutcome(outcome: AppliedOutcome, before: Stored | undefined): void {
+    const { stateChange, data, alarmMs, taskChanges } = outcome;
+    if (stateChange === StateChange.Removed) {
+      this.addRemoval(before);
+      return;
+    }
+    if (stateChange !== StateChange.None) {
+      const collections = data?.collections ?? NONE;
+      if (data?.isReset === true) this.addRemoval(before);
+      if (collections.length === 0) this.#add(ItemKind.State, outcome);
+      for (const { name, isCleared, staged, rows } of collections) {
+        if (staged !== undefined) this.#add(ItemKind.Staged, outcome, name);
+        else if (isCleared) this.#add(ItemKind.Cleared, outcome, name);
+        const keys = rows.map(([key]) => key);
+        this.#addKeys(ItemKind.Rows, outcome, name, keys);
+      }
+    }
+    const labels = taskChanges?.flatMap(({ kind, label }) => (kind === TaskKind.Effect ? [] : label)) ?? NONE;
+    if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ItemKind.Timers, outcome, "", labels);
+  }
+
+  addRemoval(stored: Stored | undefined): void {
+    const names = stored?.refs?.collections.map(({ name }) => name);
+    if (stored !== undefined) this.#add(ItemKind.Reset, stored, "", names);
+  }
+
+  /** For a task that has ended, or has got another time. Messages and effects are not logged. */
+  addTask(task: Task | undefined): void {
+    if (task?.kind === TaskKind.Timer) this.#add(ItemKind.Timers, task, "", [task.label]);
+    else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ItemKind.Timers, task);
+  }
+
+  /** Call it after each entry. */
+  endEntry(entry: Uint8Array): void {
+    if (this.#isInEntry) this.checksum = crc32(entry, this.checksum);
+    this.#isInEntry = false;
+  }
+
+  resize(bytesMax: number): void {
+    this.bytesMax = bytesMax;
+    this.#trim();
+  }
+
+  /** The checksum that the log had when it ended at this offset, which must not be trimmed. Undefined if it never did. */
+  checksumAt(offset: number): number | undefined {
+    if (offset >= this.end) return offset === this.end ? this.checksum : undefined;
+    const { r, start } = this.#segmentAt(offset);
+    // In another history the offset may lie within an item.
+    while (start + r.offset < offset) readItem(r, start);
+    return start + r.offset === offset && r.u8() === ItemKind.Checksum ? r.varint() : undefined;
+  }
+
+  /** Yields the items from this offset on, which must not be trimmed. No entry may be applied meanwhile. */
+  *itemsFrom(first: number): Iterable<ChangeItem> {
+    for (let offset = first; offset < this.end; ) {
+      const { r, start } = this.#segmentAt(offset);
+      for (r.seek(offset - start); !r.isAtEnd; ) {
+        const item = readItem(r, start);
+        if (item !== undefined) yield item;
+      }
+      offset = start + r.offset;
+    }
+  }
+
+  #segmentAt(offset: number): { readonly r: ValueReader; readonly start: number } {
+    if (offset >= this.#tailStart) return { r: new ValueReader(this.#tail.since(0)), start: this.#tailStart };
+    const [found] = this.#rows.keys(CHANGES, under(this.keyStart, { from: encodeNumber(offset + 1) }), 1);
+    const key = defined(found, "the key of a segment of the change log");
+    const bytes = bytesOfRow(defined(this.#rows.get(CHANGES, key), "a segment of the change log"));
+    return { r: new ValueReader(bytes), start: decodeNumber(key, this.keyStart.length) - bytes.length };
+  }
+
+  /** Adds at least one item. */
+  #addKeys(kind: number, object: ObjectName, name: string, given: readonly string[]): void {
+    const keys = given.length > 1 ? [...new Set(given)] : given;
+    for (let at = 0; at === 0 || at < keys.length; at += ITEM_KEYS_MAX) {
+      this.#add(kind, object, name, keys.slice(at, at + ITEM_KEYS_MAX));
+    }
+  }
+
+  #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = NONE): void {
+    const tail = this.#tail;
+    if (!this.#isInEntry) tail.u8(ItemKind.Checksum).varint(this.checksum);
+    this.#isInEntry = true;
+    tail.u8(kind).text(type).text(key);
+    if (kind !== ItemKind.State) writeTexts(tail.text(name), keys);
+    if (tail.length < Math.min(SEGMENT.bytesMax, SEGMENT.shareOfBound * this.bytesMax)) return;
+    this.#rows.set(
+      CHANGES,
+      this.keyStart + encodeNumber(this.end) + encodeNumber(this.#time()),
+      latin1Of(tail.since(0)),
+    );
+    this.#tailStart = this.end;
+    tail.cut(0);
+    this.#trim();
+  }
+
+  /** The keys tell all that is needed, so no segment is read. */
+  #trim(): void {
+    const keptFrom = this.end - this.bytesMax;
+    if (keptFrom <= this.start) return;
+    const range = under(this.keyStart, { from: encodeNumber(this.start + 1), to: encodeNumber(keptFrom) });
+    for (const key of this.#rows.keys(CHANGES, range, SEGMENT.trimmedAtOnce)) {
+      this.#rows.delete(CHANGES, key);
+      this.start = decodeNumber(key, this.keyStart.length);
+      this.sinceMs = Math.max(this.sinceMs, decodeNumber(key, this.keyStart.length + NUMBER_CHARS));
+    }
+  }
+}
+
+/** Undefined for a checksum. `start` is the offset of what `r` reads. */
+function readItem(r: ValueReader, start: number): ChangeItem | undefined {
+  const kind = r.u8();
+  if (kind === ItemKind.Checksum) return void r.varint();
+  const [type, key] = [r.text(), r.text()];
+  const name = kind === ItemKind.State ? "" : r.text();
+  return { kind, type, key, name, keys: kind === ItemKind.State ? NONE : readTexts(r), end: start + r.offset };
+}
+
+export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
+  return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
+}
+
+/** Reads the entry, as the head of the log that it begins in a shard without one. */
+export function readChangeLogEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
+  const [bytesMax, sinceMs, nonce] = [r.varint(), r.varint(), r.text()];
+  r.end();
+  const id = crc32(`${bornIndex} ${nonce}`);
+  return { id, bornIndex, bytesMax, start: 0, sinceMs, tailStart: 0, checksum: id, tail: new Uint8Array(0) };
+}
+
+export function writeChangeLogHead(w: ValueWriter, head: ChangeLogHead): ValueWriter {
+  w.varint(head.id).varint(head.bornIndex).varint(head.bytesMax).varint(head.start).varint(head.sinceMs);
+  return w.varint(head.tailStart).varint(head.checksum).blob(head.tail);
+}
+
+export function readChangeLogHead(r: ValueReader): ChangeLogHead {
+  const [id, bornIndex, bytesMax, start, sinceMs] = [r.varint(), r.varint(), r.varint(), r.varint(), r.varint()];
+  return { id, bornIndex, bytesMax, start, sinceMs, tailStart: r.varint(), checksum: r.varint(), tail: r.blob() };
+}

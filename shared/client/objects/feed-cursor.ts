@@ -1,0 +1,52 @@
+/**
+ * The cursor of the change feed. Readers store it, so every later version must read this form.
+ *
+ *   cursor  base64url of: u8 version (1); varint count and texts of the types (0: all); varint count, each a varint first
+ *           slot and the bytes of the position in the shard that begins there; varint CRC-32 of all that
+ */
+import { crc32 } from "node:zlib";
+import { MalformedError } from "../../codec/bytes.js";
+import { OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
+import { shown } from "../../objects/order.js";
+import { ValueReader, ValueWriter } from "../../objects/value.js";
+
+const VERSION = 1;
+
+/** By the first slot of their shards, so that the children of a split find the position of their parent. */
+export type Positions = Map<number, Uint8Array>;
+
+type Types = readonly string[] | undefined;
+
+export function encodeCursor(positions: Positions, types: Types = []): string {
+  const w = new ValueWriter().u8(VERSION).varint(types.length);
+  for (const type of types) w.text(type);
+  w.varint(positions.size);
+  for (const [firstSlot, position] of positions) w.varint(firstSlot).blob(position);
+  return Buffer.from(w.varint(crc32(w.since(0))).finish()).toString("base64url");
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT, or DL_ERR_CURSOR_EXPIRED if the cursor has passed over one of the wanted types. */
+export function decodeCursor(cursor: unknown, wanted: Types): Positions {
+  const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
+  if (types === undefined || positions === undefined) {
+    throw invalid(`after of changes is ${shown(cursor)}, expected the whole cursor of a batch, or undefined`);
+  }
+  if (types.length === 0 || wanted?.every((type) => types.includes(type))) return positions;
+  throw new OpError(
+    "DL_ERR_CURSOR_EXPIRED",
+    `it has followed only ${types.join(" and ")}, and now more types are wanted`,
+  );
+}
+
+function read(bytes: Uint8Array): { types?: string[]; positions?: Positions } {
+  const r = new ValueReader(bytes);
+  try {
+    if (r.u8() !== VERSION) return {};
+    const [types, positions] = [r.items(() => r.text()), new Map(r.items(() => [r.varint(), r.blob()]))];
+    return crc32(bytes.subarray(0, r.offset)) === r.varint() && r.isAtEnd ? { types, positions } : {};
+  } catch (error) {
+    if (error instanceof MalformedError) return {};
+    throw error;
+  }
+}

@@ -1,0 +1,282 @@
+/**
+ * The client's side of the change feed (docs/internals/change-log.md). A batch has one page of each shard, or of as many
+ * as fit. The client keeps all positions, so hosts keep nothing for a reader.
+ *
+ * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader has
+ * asked for the batch, and at most once for it. Watches only wake an idle feed: no change depends on them.
+ */
+import { once, setMaxListeners } from "node:events";
+import { defined } from "../../assert.js";
+import { hasReason, OpError } from "../../errors.js";
+import { invalid } from "../../input/arguments.js";
+import { isBytes } from "../../kinds.js";
+import type {
+  ChangeBatch,
+  ChangedObject,
+  ChangedRows,
+  ChangesOptions,
+  ChangesPage,
+  RemovedObject,
+} from "../../objects/changes.js";
+import { optionsOf } from "../../objects/collection.js";
+import { isObjectDefinition } from "../../objects/define.js";
+import { type EncodedChange, type ObjectRecord, type ObjectTimer, operationCall } from "../../objects/operations.js";
+import { OPERATION_TYPE } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import { encodeWatchQuery } from "../../objects/watch-codec.js";
+import { levelNeeded } from "../../types/features.js";
+import type { ShardId } from "../../types/ids.js";
+import type { DataRoute } from "./data-calls.js";
+import { decodeCursor, encodeCursor, type Positions } from "./feed-cursor.js";
+import type { Successors } from "./successors.js";
+import { timerFields } from "./timer-transfer.js";
+
+const SHARDS_AT_ONCE = 16;
+/** A batch of this size asks no further shards. */
+const BATCH_BYTES = 1024 * 1024;
+/** A reader that has caught up asks all shards again only after this time, so that their changes share requests. */
+const PAUSE_MS = { least: 50, perShard: 2 };
+/** An idle feed checks this often whether its keyspace has other shards, which needs no request. */
+const IDLE_CHECK_MS = 1_000;
+
+export interface FeedShard {
+  readonly shardId: ShardId;
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+}
+
+/** How the feed reaches one keyspace. */
+export interface FeedPort {
+  readonly route: DataRoute;
+  readonly successors: Successors;
+  /** Aborts when the client is closed. */
+  readonly closed: AbortSignal;
+  /** In the order of their slots. */
+  shards(): Promise<readonly FeedShard[]>;
+  /** Milliseconds since 1970. */
+  now(): number;
+  /** Resolves early when the signal aborts. Absent in `TestObjects`, where the feed uses no timer. */
+  sleep?(ms: number, signal: AbortSignal): Promise<void>;
+}
+
+export interface FeedOptions {
+  readonly after?: string | undefined;
+  readonly types?: readonly string[] | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** An idle feed asks the shards this often, and yields an empty batch with a new mark. Default: never. */
+  readonly idleMs?: number | undefined;
+}
+
+/** A change with all that an export has. Its alarm and expiry are always the present ones. */
+export type RecordChange =
+  | RemovedObject
+  | (Omit<ChangedObject, "collections"> &
+      Pick<ObjectRecord, "wakeAt" | "wakeVersion" | "wakeSeed" | "expireAt"> & {
+        /** The object first loses all collections and timers. */
+        readonly reset: boolean;
+        readonly collections: Readonly<Record<string, ChangedRows & { readonly last: number }>>;
+        readonly timers?: { readonly set: readonly ObjectTimer[]; readonly deleted: readonly string[] };
+      });
+
+export interface RecordBatch extends ChangeBatch<RecordChange> {
+  /** Set if the changes so far give each shard exactly as it was at one moment between these times. */
+  readonly mark?: { readonly fromMs: number; readonly toMs: number };
+}
+
+/** What the feed knows of the last page of a shard. */
+interface LastPage {
+  /** Counts the batches. */
+  readonly batch: number;
+  readonly askedMs: number;
+  readonly isAtEnd: boolean;
+}
+
+/** One loop of one reader. Without `asRecords`, its batches have only the fields of a `ChangeBatch`. */
+export class Feed {
+  readonly #port: FeedPort;
+  readonly #options: FeedOptions;
+  readonly #asRecords: boolean;
+  readonly #positions: Positions;
+  readonly #lastPages = new Map<ShardId, LastPage>();
+  readonly #ended = new AbortController();
+  readonly #watched = new Set<ShardId>();
+  /** Aborts when a watch ends. */
+  #woken = new AbortController();
+  #shards: readonly FeedShard[] = [];
+  #batch = 0;
+
+  constructor(port: FeedPort, options: FeedOptions, asRecords: boolean) {
+    this.#port = port;
+    this.#options = options;
+    this.#asRecords = asRecords;
+    this.#positions = options.after === undefined ? new Map() : decodeCursor(options.after, options.types);
+    // The watch and the request of each shard listen to the first, and each feed of the client to the second.
+    setMaxListeners(0, this.#ended.signal, port.closed);
+    if (port.closed.aborted) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+  }
+
+  /** `left` aborts when the reader leaves its loop. */
+  async *batches(left?: AbortSignal): AsyncGenerator<RecordBatch> {
+    const { signal } = this.#ended;
+    const end = (): void => {
+      this.#ended.abort();
+      this.#woken.abort();
+    };
+    const reasons = [left, this.#options.signal, this.#port.closed];
+    for (const reason of reasons) reason?.addEventListener("abort", end);
+    try {
+      if (reasons.some((reason) => reason?.aborted)) return;
+      let caughtUpAt: string | undefined;
+      for (let isDue = false; !signal.aborted; ) {
+        const startMs = this.#port.now();
+        const batch = await this.#read();
+        const isIdle = batch.cursor === caughtUpAt;
+        caughtUpAt = batch.caughtUp ? batch.cursor : undefined;
+        if (signal.aborted) return;
+        if (!isIdle || isDue) yield batch;
+        isDue = isIdle && (await this.#waitForChange());
+        if (batch.caughtUp) await this.#pause(startMs);
+      }
+    } catch (error) {
+      if (!signal.aborted) throw explainOldHost(error);
+    } finally {
+      end();
+      for (const reason of reasons) reason?.removeEventListener("abort", end);
+    }
+  }
+
+  async #read(): Promise<RecordBatch> {
+    const batch = ++this.#batch;
+    const isFirst = this.#positions.size === 0;
+    const changes: RecordChange[] = [];
+    const batchOf = ({ shardId }: FeedShard): number => this.#lastPages.get(shardId)?.batch ?? 0;
+    // By slot, because a shard may be split after it has answered.
+    const answered: FeedShard[] = [];
+    const isOpen = (shard: FeedShard): boolean =>
+      batchOf(shard) < batch &&
+      !answered.some((one) => one.firstSlot <= shard.lastSlot && shard.firstSlot <= one.lastSlot);
+    let bytes = 0;
+    const read = async (shard: FeedShard): Promise<void> => {
+      const size = await this.#readPage(shard, changes);
+      bytes += size;
+      if (size > 0) answered.push(shard);
+    };
+    while (isFirst || bytes < BATCH_BYTES) {
+      this.#shards = await this.#port.shards();
+      if (!isFirst) this.#inheritPositions();
+      const open = this.#shards.filter(isOpen).sort((a, b) => batchOf(a) - batchOf(b));
+      if (open.length === 0) break;
+      await Promise.all(open.slice(0, SHARDS_AT_ONCE).map(read));
+    }
+    const pages = this.#shards.map(({ shardId }) => this.#lastPages.get(shardId));
+    const isAtEnd = pages.every((page) => page?.isAtEnd === true);
+    const caughtUp = isAtEnd && pages.every((page) => page?.batch === batch);
+    const mark = { fromMs: Math.min(...pages.map((page) => page?.askedMs ?? 0)), toMs: this.#port.now() };
+    const cursor = encodeCursor(this.#positions, this.#options.types);
+    return { changes, cursor, caughtUp, ...(this.#asRecords && isAtEnd && { mark }) };
+  }
+
+  /** Each child takes the position of its parent, before the page of its sibling can replace that. */
+  #inheritPositions(): void {
+    for (const { firstSlot } of this.#shards) {
+      if (this.#positions.has(firstSlot)) continue;
+      const parent = this.#positions.get(Math.max(...[...this.#positions.keys()].filter((slot) => slot < firstSlot)));
+      if (parent !== undefined) this.#positions.set(firstSlot, parent);
+    }
+  }
+
+  /** Resolves to the size of the page, or to 0 when the shard was split and its successors are known. */
+  async #readPage({ shardId, firstSlot, lastSlot }: FeedShard, changes: RecordChange[]): Promise<number> {
+    const [askedMs, position] = [this.#port.now(), this.#positions.get(firstSlot)];
+    const request = { position, firstSlot, lastSlot, types: this.#options.types, asRecords: this.#asRecords };
+    const answer = await this.#port.route
+      .call(operationCall(shardId, "changes", request), this.#ended.signal)
+      .catch(async (error: unknown) => void (await this.#port.successors(shardId, error)));
+    if (answer === undefined) return 0;
+    const page = decodeValue(answer.value) as ChangesPage<EncodedChange>;
+    for (const change of page.changes) changes.push(decodeChange(change));
+    this.#positions.set(firstSlot, page.position);
+    this.#lastPages.set(shardId, { batch: this.#batch, askedMs, isAtEnd: page.isAtEnd });
+    return answer.value.length;
+  }
+
+  async #pause(startMs: number): Promise<void> {
+    const pauseMs = Math.max(PAUSE_MS.least, PAUSE_MS.perShard * this.#shards.length);
+    // The clock may have been set back.
+    const leftMs = pauseMs - Math.abs(this.#port.now() - startMs);
+    if (leftMs > 0) await this.#port.sleep?.(leftMs, this.#ended.signal);
+  }
+
+  /** Resolves to true if `idleMs` has passed instead. */
+  async #waitForChange(): Promise<boolean> {
+    if (this.#ended.signal.aborted) return false;
+    this.#woken = new AbortController();
+    const { signal } = this.#woken;
+    for (const shard of this.#shards) if (!this.#watched.has(shard.shardId)) void this.#watch(shard);
+    for (let leftMs = this.#options.idleMs ?? Number.POSITIVE_INFINITY; leftMs > 0; leftMs -= IDLE_CHECK_MS) {
+      await (this.#port.sleep?.(Math.min(leftMs, IDLE_CHECK_MS), signal) ?? once(signal, "abort"));
+      if (signal.aborted) return false;
+      // A promoted copy takes the name of the keyspace, and the former shards do not notice that.
+      if ((await this.#port.shards()).some(({ shardId }, at) => shardId !== this.#shards[at]?.shardId)) return false;
+    }
+    return true;
+  }
+
+  /** A watch stays open until its own shard changes, so a busy shard does not reopen those of the others. */
+  async #watch({ shardId, firstSlot }: FeedShard): Promise<void> {
+    const args = defined(this.#positions.get(firstSlot), "the position in a shard that was read");
+    const query = encodeWatchQuery({ type: OPERATION_TYPE, key: "", name: "changes", args });
+    this.#watched.add(shardId);
+    try {
+      for await (const { value } of this.#port.route.watch(shardId, query, this.#ended.signal)) {
+        if (!isBytes(value) || value[0] !== 0) break;
+      }
+    } catch {
+      // If the shard has failed, the next page throws the reason. If only watches fail, the feed polls slowly.
+      await this.#port.sleep?.(IDLE_CHECK_MS, this.#ended.signal);
+    }
+    this.#watched.delete(shardId);
+    this.#woken.abort();
+  }
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. A null, as databases give it, means that there is no cursor. */
+export function checkChangesOptions(options: ChangesOptions): FeedOptions {
+  // With a misspelt `after`, the reader would miss the objects that were removed while it was away.
+  optionsOf(options, "changes", ["after", "types", "signal"]);
+  const { after, types, signal } = options;
+  const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
+  if (types !== undefined && !(Array.isArray(types) && types.length > 0 && types.every(isType))) {
+    throw invalid("types of changes must be an array with at least one definition or name, such as [Order]");
+  }
+  if (signal !== undefined && typeof signal?.addEventListener !== "function")
+    throw invalid("signal of changes must be an AbortSignal");
+  return {
+    after: after ?? undefined,
+    types: types?.map((type) => (typeof type === "string" ? type : type.name)),
+    signal,
+  };
+}
+
+/** A host before 0.7 knows neither operation of the change log. */
+export function explainOldHost(error: unknown): unknown {
+  if (!hasReason(error, "unknownOperation")) return error;
+  return new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"), { cause: error });
+}
+
+function decodeChange(change: EncodedChange): RecordChange {
+  if (change.removed) return change;
+  const collections = change.collections.map(({ name, set, ...others }) => {
+    return [
+      name,
+      { ...others, set: set.map(([key, value, version]) => ({ key, value: decodeValue(value), version })) },
+    ];
+  });
+  const timers = change.timers && { timers: { ...change.timers, set: timerFields(change.timers.set).timers ?? [] } };
+  return {
+    ...change,
+    state: decodeValue(change.state),
+    collections: Object.fromEntries(collections),
+    ...timers,
+  } as RecordChange;
+}

@@ -1,0 +1,98 @@
+/** The types of the change feed: what its readers get, and what a client and a shard exchange for it. */
+import type { CollectionDefinition } from "./collection.js";
+import type { ObjectDefinition } from "./define.js";
+import type { RowKey } from "./order.js";
+
+/** Where `changes` begins, what it delivers, and when it ends. */
+export interface ChangesOptions<Type extends ObjectDefinition | string = ObjectDefinition | string> {
+  /** The `cursor` of the last batch that the reader has applied. Default: it begins with every existing object and row. */
+  readonly after?: string | undefined;
+  /** Definitions or names of the types to deliver. Default: all types. */
+  readonly types?: readonly Type[] | undefined;
+  /** Ends the loop, without an error. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** One step of the change feed. Apply `changes`, and then save `cursor`. */
+export interface ChangeBatch<Change = ObjectChange> {
+  /** Each object occurs at most once. The list may be empty. */
+  readonly changes: readonly Change[];
+  /** Give it as `after` to continue behind this batch. */
+  readonly cursor: string;
+  /** True if everything is delivered now that was acknowledged before the reader asked for this batch. */
+  readonly caughtUp: boolean;
+}
+
+/** What has become of one object. `Type` is its definition, or `string` if only its name is known. */
+export type ObjectChange<Type = string> =
+  | RemovedObject
+  | (Type extends ObjectDefinition<infer State, unknown, unknown, unknown, infer Collections>
+      ? ChangedObject<State, Collections>
+      : ChangedObject);
+
+/** An object that does not exist any more. Its rows are gone with it. The reader may never have seen it. */
+export interface RemovedObject {
+  readonly type: string;
+  readonly key: string;
+  /** A log index at which the object did not exist. */
+  readonly revision: number;
+  readonly removed: true;
+}
+
+/** An object that exists. */
+export interface ChangedObject<State = unknown, Collections = unknown> {
+  readonly type: string;
+  readonly key: string;
+  /** Log index of its last change. Several changes with the same revision may carry different rows. */
+  readonly revision: number;
+  readonly removed: false;
+  /** Version of the definition that wrote the state. */
+  readonly version: number;
+  /** The whole state as it is stored, without `migrate`. */
+  readonly state: State;
+  /** The collections that have changed, by name. */
+  readonly collections: unknown extends Collections
+    ? Readonly<Record<string, ChangedRows>>
+    : {
+        readonly [Name in keyof Collections]?: ChangedRows<
+          Collections[Name] extends CollectionDefinition<infer Value> ? Value : unknown
+        >;
+      };
+}
+
+/** The changes of one collection. Apply `cleared` first. No key is both in `set` and in `deleted`. */
+export interface ChangedRows<Value = unknown> {
+  /** If true, delete all rows that you have of this collection. */
+  readonly cleared: boolean;
+  /** Rows as they are stored, each with the version of the definition that wrote it. */
+  readonly set: readonly { readonly key: RowKey; readonly value: Value; readonly version: number }[];
+  readonly deleted: readonly RowKey[];
+}
+
+/** The change log of one shard. */
+export interface ChangeLogStatus {
+  /** The bound. The log is trimmed in pieces, so it can be a few KiB larger. */
+  readonly bytesMax: number;
+  readonly bytes: number;
+  /** The log has every change after this time, in milliseconds since 1970. */
+  readonly sinceMs: number;
+}
+
+/** Asks a shard for its next changes. */
+export interface ChangesRequest {
+  /** From the last page of this shard, or of its ancestor. Without it the page is empty, and leads to the listing. */
+  readonly position: Uint8Array | undefined;
+  /** The slots of the shard. The log of a child also has the items of its sibling. */
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+  readonly types: readonly string[] | undefined;
+  /** Adds all else that an export has. */
+  readonly asRecords: boolean;
+}
+
+export interface ChangesPage<Change> {
+  readonly changes: readonly Change[];
+  readonly position: Uint8Array;
+  /** With this page the reader has the shard exactly as it was when the page was read. */
+  readonly isAtEnd: boolean;
+}
