@@ -20,3 +20,17 @@ export function atOnce<T>(work: Sliced<T>): T {
     if (step.done === true) return step.value;
   }
 }
+
+/** A step costs as much as several lookups in a map, so this many cheap tests share one. */
+const TESTS_PER_STEP = 64;
+
+/** The items that pass a cheap test. */
+export function* filterSliced<T>(items: Iterable<T>, test: (item: T) => boolean): Sliced<T[]> {
+  const passed: T[] = [];
+  let count = 0;
+  for (const item of items) {
+    if (count++ % TESTS_PER_STEP === 0) yield;
+    if (test(item)) passed.push(item);
+  }
+  return passed;
+}

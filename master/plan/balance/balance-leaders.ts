@@ -5,7 +5,7 @@
  * The counts in reports lag behind. So this works in rounds, and after each round waits until all hosts have reported
  * again. A shard whose leadership was transferred is not balanced again for `coolMs`.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import { filterSliced, type Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
@@ -51,9 +51,9 @@ export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): S
   const onlyRules = isEven(ctx, counts) && effortsOf(ctx, counts) === undefined;
   if (!onlyRules) for (const hostId of hostIds) counts.set(hostId, 0);
   const led: Led[] = [];
-  for (const shard of ctx.view.db.shards.values()) {
+  const shards = ctx.view.db.shards.values();
+  for (const shard of onlyRules ? yield* filterSliced(shards, ({ spec }) => spec.placement.length > 0) : shards) {
     yield;
-    if (onlyRules && shard.spec.placement.length === 0) continue;
     const isCounted = !shard.tombstone && retirementOf(ctx.view.db, shard.shardId) === undefined;
     const claim = isCounted ? ctx.current.leaderOf(shard.shardId) : undefined;
     const count = claim === undefined ? undefined : counts.get(claim.hostId);

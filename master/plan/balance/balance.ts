@@ -7,13 +7,13 @@
  * moves as done.
  */
 
-import type { Sliced } from "../../../shared/sliced.js";
+import { filterSliced, type Sliced } from "../../../shared/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import { compareInTable, retirementOf } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { compareRanks, placeReplica, spreadCost } from "../placement/placement.js";
+import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
 import { DISK } from "../placement/resources.js";
 import { standIn } from "../repair/repair.js";
 import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
@@ -86,29 +86,34 @@ function* improve(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, actions
   for (const shardId of yield* patrol(ctx)) {
     yield;
     const shard = recent.get(shardId)?.hot === true ? undefined : ctx.view.db.shards.get(shardId);
-    if (shard === undefined || !isCrowded(ctx, shard)) continue;
+    if (shard === undefined) continue;
     const facts = settled(ctx, shard);
     const action = facts === undefined ? undefined : betterPlace(ctx, facts);
     if (action !== undefined) actions.push(action);
   }
 }
 
-/** The shards to check in this pass, in table order. It visits only their ids. */
-function* patrol({ view, seed }: PlanContext): Sliced<readonly ShardId[]> {
-  const { shards, nextShardId } = view.db;
+/** The crowded ones of the shards that this pass checks, in table order. It visits only their ids. */
+function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
+  const { shards, nextShardId } = ctx.view.db;
   const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
-  const found: ShardId[] = [];
-  for (let shardId = seed % parts; shardId < nextShardId; shardId += parts) {
-    yield;
-    if (shards.has(shardId)) found.push(shardId);
+  function* ids(): Generator<ShardId> {
+    for (let shardId = ctx.seed % parts; shardId < nextShardId; shardId += parts) yield shardId;
   }
+  const found = yield* filterSliced(ids(), (shardId) => isCrowded(ctx, shards.get(shardId)));
   return found.sort(compareInTable);
 }
 
 /** A cheap first check: a voter shares a failure domain with another one, or may break a placement rule. */
-function isCrowded(ctx: PlanContext, { spec, confirmed }: ShardRecord): boolean {
-  if (confirmed === undefined) return false;
+function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined): boolean {
+  if (shard?.confirmed === undefined) return false;
+  const { spec, confirmed } = shard;
   const hostIds = [...confirmed.voters.values(), ...confirmed.witnesses.values()];
+  // Most shards have no rules, and this is most of an idle master's work. So each host is looked up only once.
+  if (spec.placement.length === 0) {
+    const hosts = hostIds.map((hostId) => ctx.view.db.hosts.get(hostId));
+    return hosts.some((host, at) => !host || hosts.some((other, i) => i > at && crowdingBetween(host, other) > 0));
+  }
   return hostIds.some((hostId) => {
     const staying = hostIds.filter((other) => other !== hostId);
     return spreadCost(ctx, { spec, role: "voter", staying }, hostId).some((cost) => cost > 0);

@@ -311,13 +311,16 @@ export function crowdingOf(ctx: PlanContext, hostId: HostId, others: readonly Ho
   const host = ctx.view.db.hosts.get(hostId);
   if (host === undefined) return Number.MAX_SAFE_INTEGER;
   let score = 0;
-  for (const id of others) {
-    const other = ctx.view.db.hosts.get(id);
-    if (other === undefined) continue;
-    if (shares(host.labels["machine"], other.labels["machine"])) score += MACHINE_WEIGHT;
-    if (shares(host.labels["zone"], other.labels["zone"])) score += ZONE_WEIGHT;
-    if (shares(host.region, other.region)) score += 1;
-  }
+  for (const id of others) score += crowdingBetween(host, ctx.view.db.hosts.get(id));
+  return score;
+}
+
+export function crowdingBetween(host: HostRecord, other: HostRecord | undefined): number {
+  if (other === undefined) return 0;
+  let score = 0;
+  if (shares(host.labels["machine"], other.labels["machine"])) score += MACHINE_WEIGHT;
+  if (shares(host.labels["zone"], other.labels["zone"])) score += ZONE_WEIGHT;
+  if (shares(host.region, other.region)) score += 1;
   return score;
 }
 
