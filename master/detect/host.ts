@@ -84,6 +84,8 @@ export class TrackedHost {
   readonly #timing: DetectTiming;
   /** How often in a row it was Down or failing, so that its replicas were replaced. */
   #failures = 0;
+  /** Grows with `#failures`. From 2 on the host is avoided: at its second time Down, or at once if it keeps failing. */
+  #penalty = 0;
   #failsUntilMs = -1;
   #isolation = "";
   #isolatedSinceMs = 0;
@@ -229,25 +231,27 @@ export class TrackedHost {
 
   /** True while it fails, and for a time afterwards that grows with each repetition. */
   isAvoided(nowMs: number): boolean {
-    return this.#failures > 1 && nowMs < this.coolUntilMs;
+    return this.#penalty > 1 && nowMs < this.coolUntilMs;
   }
 
   /** Must be called as long as its lapses are too many. */
   fail(nowMs: number): void {
     const lastMs = this.lapses.lastMs;
-    if (!this.fails(nowMs)) this.#failures = Math.max(2, this.#failuresWithNext(nowMs - this.coolUntilMs));
+    if (!this.fails(nowMs)) this.#countFailure(nowMs - this.coolUntilMs, 2);
     this.#failFrom(lastMs);
   }
 
   #failFrom(atMs: number): void {
     const { downMs, steadyMs, failCoolMaxMs } = this.#timing;
     this.#failsUntilMs = Math.max(this.#failsUntilMs, atMs + steadyMs);
-    const pauseMs = Math.min(downMs * 4 ** Math.min(this.#failures - 1, 10), failCoolMaxMs);
+    const pauseMs = Math.min(downMs * 4 ** Math.min(this.#penalty - 1, 10), failCoolMaxMs);
     this.coolUntilMs = Math.max(this.coolUntilMs, this.#failsUntilMs, atMs + pauseMs);
   }
 
-  #failuresWithNext(wellMs: number): number {
-    return wellMs > this.#timing.failCoolMaxMs ? 1 : this.#failures + 1;
+  #countFailure(wellMs: number, penaltyMin: number): void {
+    const isFirst = wellMs > this.#timing.failCoolMaxMs;
+    this.#failures = isFirst ? 1 : this.#failures + 1;
+    this.#penalty = Math.max(penaltyMin, isFirst ? 1 : this.#penalty + 1);
   }
 
   /** Its recent crashes and absences; empty if there was at most one. */
@@ -264,7 +268,8 @@ export class TrackedHost {
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
-    const avoided = `failed ${this.#failures} times in a row: it gets no replicas for ${seconds} s more`;
+    const what = this.#failures > 1 ? `failed ${this.#failures} times in a row` : "has kept failing";
+    const avoided = `${what}: it gets no replicas for ${seconds} s more`;
     const lapses = this.fails(nowMs) ? this.lapseText(nowMs) : "";
     return lapses === "" ? avoided : `${lapses}, so its leaders and replicas must leave; ${avoided}`;
   }
@@ -274,6 +279,7 @@ export class TrackedHost {
     this.lapses.excuse(nowMs);
     if (this.isAvoided(nowMs)) this.coolUntilMs = -1;
     this.#failures = 0;
+    this.#penalty = 0;
     this.#failsUntilMs = -1;
   }
 
@@ -290,10 +296,8 @@ export class TrackedHost {
   #flap(nowMs: number): void {
     const timing = this.#timing;
     const wasDown = this.state === "Down" && !this.stopping;
-    if (wasDown) {
-      this.#failures = this.#failuresWithNext(this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs));
-    }
-    if (wasDown && this.#failures > 1) {
+    if (wasDown) this.#countFailure(this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs), 1);
+    if (wasDown && this.#penalty > 1) {
       this.#failFrom(nowMs);
       return;
     }
