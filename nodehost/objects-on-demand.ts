@@ -3,7 +3,7 @@
  * client no part of a host. So this file imports next to nothing but types.
  */
 import type { HttpServer } from "../shared/access/index.js";
-import type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
+import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";
 import { invalid } from "../shared/input/arguments.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
 import type { NodeHost } from "./host/nodehost.js";
@@ -29,7 +29,7 @@ import type { ObjectHost } from "./objects/object-host.js";
  * drumline.close();
  * ```
  */
-export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
+export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<FeedClient> {
   const client = await import("../shared/client/objects/index.js");
   return await client.connect(hosts, options);
 }

@@ -3,7 +3,7 @@
  * load the parts of a host.
  */
 
-export type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
+export type { ConnectOptions, FeedClient, ObjectClient } from "../shared/client/objects/index.js";
 export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";

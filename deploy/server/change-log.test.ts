@@ -8,6 +8,7 @@ import { runCaptured } from "../../test/kit/backups.js";
 import { Mirror } from "../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../test/kit/shelves.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { longTest } from "../../test/kit/volume.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 import { boundOf, boundOfFlag } from "./change-log.js";
 import { type OpenDeploymentOptions, open } from "./index.js";
@@ -92,7 +93,7 @@ test("commands turn the log on and off, and a reader that waits learns of that a
   assert.equal(JSON.parse(await run(data, "object status other --json")).shards[0].changeLog.bytesMax, 2 * 2 ** 20);
 });
 
-test("the largest states and rows of many shards reach a reader", async (t) => {
+longTest("the largest states and rows of many shards reach a reader", async (t) => {
   const drumline = await opened(t, await tempDir(), { shards: 20, changeLog: true });
   const [after] = (await new Mirror().catchUp(drumline.changes())).slice(-1);
   const value = "x".repeat(2 ** 20 - 20);

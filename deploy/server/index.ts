@@ -1,7 +1,7 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { warn } from "../../nodehost/api/warn.js";
 import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
-import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
+import { connect, type FeedClient, type ObjectClient } from "../../shared/client/objects/index.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -17,7 +17,7 @@ import { type SingleAddresses, startSingle } from "./single.js";
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
-/** The client of a deployment that runs in this process. Made by `open`. */
+/** The client of a deployment that runs in this process. Made by `open`, whose result is also a `FeedClient`. */
 export interface OpenDeployment extends ObjectClient {
   /** Where other clients reach the deployment. */
   readonly addresses: SingleAddresses;
@@ -50,7 +50,7 @@ export interface OpenDeployment extends ObjectClient {
  * await drumline.close();
  * ```
  */
-export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
+export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment & FeedClient> {
   // The deployment outlives its caller, which may be the first request of a web server.
   return await inEmptyContext(async () => {
     const settings = await checkOptions(options);
@@ -62,7 +62,7 @@ async function openDeployment(
   options: OpenDeploymentOptions,
   settings: SingleSettings,
   onClosed: () => void,
-): Promise<Running<OpenDeployment>> {
+): Promise<Running<OpenDeployment & FeedClient>> {
   const {
     shards,
     logger = createFallbackLogger(createRealEnv().now),

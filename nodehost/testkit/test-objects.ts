@@ -10,7 +10,7 @@ import { Administration } from "../../shared/client/objects/administration.js";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
 import { callerOfExists, existsFor } from "../../shared/client/objects/exists.js";
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
-import type { ObjectClient } from "../../shared/client/objects/object-client.js";
+import type { FeedClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
@@ -77,7 +77,7 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
  * A call resolves when the messages that it caused have run, too. So have the effects that wait for nothing, with their
  * `done` or `failed`.
  *
- * It is an {@link ObjectClient}, so code that takes the result of `connect` or `open` runs on it too.
+ * It is a {@link FeedClient}, so code that takes the result of `connect` or `open` runs on it too.
  *
  * @example
  * ```ts
@@ -93,7 +93,7 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
  * assert.equal(await alice.balance(), 100);
  * ```
  */
-export class TestObjects extends Administration implements ObjectClient {
+export class TestObjects extends Administration implements FeedClient {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
   readonly #application: Application;

@@ -7,11 +7,10 @@ import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { SnapshotFrames } from "../../nodehost/objects/state/snapshot.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
 import { findIn } from "../../shared/objects/find.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
 import { seedsOf } from "../kit/volume.js";
-import { oldBuild, PREVIOUS } from "./old-build.js";
+import { oldBuild, PEERS, PREVIOUS } from "./old-build.js";
 
 /** The machines of older releases need `giveWay`. */
 const OLD_OPTIONS: object = { giveWay: async (): Promise<void> => {} };
@@ -46,7 +45,7 @@ function framesOf(chunks: readonly Uint8Array[]): unknown {
 for (const seed of seedsOf(3, 40)) {
   test(`both give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
     const shards = new ObjectShards([boxOf(1)]);
-    shards.level = FEATURE_LEVEL;
+    shards.level = PEERS.find(({ release }) => release === PREVIOUS)?.featureLevel ?? assert.fail();
     const leader = shards.machine();
     let followers = MACHINES.map((make) => make());
     const update = leader.update.bind(leader);

@@ -81,14 +81,19 @@ const MIGRATE_STEPS = [
 /** A sentence stands where `never` stood. It accepts no promise either, which test/api/examples.test.ts shows. */
 const ASYNC_REASON = /^(Answering|Synchronous): is .*"a command or query must not be async: .*, was .*\? never : /;
 
+/** The result has more members. The comparison does not see that an intersection fits each of its parts. */
+const OPEN_HAS_FEED = "open: is OpenDeployment & FeedClient, was OpenDeployment";
+
 const BEFORE_03 = ["7bd38e7", "d0943532"];
 const BEFORE_04 = [...BEFORE_03, "ef507d80"];
 const BEFORE_05 = [...BEFORE_04, "fceb3eff"];
 const BEFORE_06 = [...BEFORE_05, "5b8cd093"];
+const BEFORE_07 = [...BEFORE_06, "75b19900"];
 
 /** A difference is accepted only against the records from before it. Against later ones it would hide a new break. */
 function isAccepted(line: string, release: string): boolean {
   const matches = (...patterns: RegExp[]): boolean => patterns.some((pattern) => pattern.test(line));
+  if (BEFORE_07.includes(release) && line === OPEN_HAS_FEED) return true;
   if (BEFORE_06.includes(release) && matches(ASYNC_REASON)) return true;
   if (BEFORE_05.includes(release) && matches(...MORE_OPTIONAL, ...MIGRATE_STEPS)) return true;
   if (BEFORE_04.includes(release) && matches(...WIDER_BY_PARAMETER)) return true;

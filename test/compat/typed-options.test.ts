@@ -7,10 +7,17 @@ import {
   type FindOptions,
   type FollowOptions,
   type IndexValue,
+  type ObjectClient,
 } from "../../nodehost/objects.js";
 import { TestObjects } from "../../nodehost/testkit/test-objects.js";
 
 const initial = () => ({ cents: 0 });
+
+type Of06 = "object" | "exists" | "keys" | "find" | "follow" | "attach" | "status" | "inspect" | "errors" | "export";
+type MembersOf06 = Of06 | "import" | "retry" | "drop" | "remove" | "storedKeys" | "close";
+
+/** Does not compile if `ObjectClient` gets a required member, which a mock or wrapper of 0.6 would lack. */
+export const asClient = (mock: Pick<ObjectClient, MembersOf06>): ObjectClient => mock;
 
 test("options of find and follow that were typed for 0.3 still fit, and are read as they were", async () => {
   const byCents = (state: { cents: number }): IndexValue | undefined => state.cents;

@@ -89,6 +89,7 @@ const NOT_QUICK = [
   "deploy/cli/process/planner-process.test.ts",
   "deploy/cli/process/typescript.test.ts",
   "deploy/cli/process/young-generation.test.ts",
+  "deploy/server/change-log.test.ts",
   "deploy/server/going-back.test.ts",
   "deploy/server/open",
   "deploy/server/own-host.test.ts",

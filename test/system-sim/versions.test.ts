@@ -275,10 +275,7 @@ test("an old host that is connected when the level rises gets no further entry, 
   await deployment.start(2, "0.4");
   await deployment.run();
   assert.ok(deployment.cluster.host(2).appliedIndex(SHARD) <= old);
-  assert.match(
-    deployment.warnings.join("\n"),
-    /a peer refuses this host.*DL_ERR_VERSION.*install version 0\.5 or later/,
-  );
+  assert.match(deployment.warnings.join("\n"), new RegExp(`a peer refuses this host.*DL_ERR_VERSION.*${INSTALL}`));
   await deployment.start(2, "today");
   await deployment.run();
   assert.equal(new Set(await deployment.write()).size, 1);

@@ -170,9 +170,9 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   const places = product.filter((path) => asks.test(codeOnly(read(path))));
   assert.ok(places.length > 0);
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
-  // supply a clock. The check of the data keeps its interval across restarts.
+  // supply a clock. The check of the data keeps its interval across restarts. The marks of the change feed are times of day.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
+    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/objects\/connect\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 

@@ -1,5 +1,5 @@
 /** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
-import { connect, type FailingTask, type ObjectClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
@@ -8,7 +8,7 @@ import { escaped } from "./escape.js";
 export async function withKeyspace<T>(
   call: Call,
   keyspace: string,
-  use: (client: ObjectClient) => Promise<T>,
+  use: (client: FeedClient) => Promise<T>,
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
   // The masters refuse an unknown name at once, while `connect` would wait for it.

@@ -39,7 +39,7 @@ import { callerOfExists, existsFor, isListed } from "./exists.js";
 import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
 import type { Links } from "./inspect.js";
-import type { ObjectClient } from "./object-client.js";
+import type { FeedClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
 import { PageWindow } from "./page-window.js";
 import { Route, routeAs, routeFor } from "./route.js";
@@ -65,7 +65,7 @@ export async function connect(
   hosts: string | readonly string[],
   options: ConnectOptions = {},
   ownHost?: OwnHost,
-): Promise<ObjectClient> {
+): Promise<FeedClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
   new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
@@ -104,7 +104,7 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
 }
 
 /** The client that reaches objects over gRPC. */
-export class KeyspaceClient extends Administration implements ObjectClient {
+export class KeyspaceClient extends Administration implements FeedClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
   readonly #successors: Successors;

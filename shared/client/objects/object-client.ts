@@ -178,40 +178,6 @@ export interface ObjectClient {
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
-  /**
-   * The change feed: yields every existing object and row, and then their changes. A reader that applies the batches in
-   * order ends up with what the keyspace has. A change may come twice, and states in between may be left out.
-   *
-   * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without a
-   * gap: empty the mirror then, and start again without `after`. After an error with `retryable`, start again with the
-   * last cursor.
-   *
-   * @example
-   * ```ts
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Account } from "./account.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * const balances = new Map<string, number>();
-   * for await (const { changes, caughtUp } of drumline.changes({ types: [Account] })) {
-   *   for (const change of changes) {
-   *     if (change.removed) balances.delete(change.key);
-   *     else balances.set(change.key, change.state.balance);
-   *   }
-   *   if (caughtUp) break;
-   * }
-   * ```
-   */
-  changes<Type extends ObjectDefinition | string = string>(
-    options?: ChangesOptions<Type>,
-  ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
-
-  /** Like `changes`, with all that an export has, and with marks. @internal */
-  recordChanges(options?: FeedOptions): AsyncGenerator<RecordBatch>;
-
-  /** Gives each shard this bound for its change log: 0 for none, `true` for any. Resolves to the lowest. @internal */
-  setChangeLog(bound: number | true): Promise<number>;
-
   /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
   retry(selection?: TaskSelection, options?: { readonly dryRun?: boolean }): Promise<number>;
 
@@ -239,4 +205,44 @@ export interface ObjectClient {
 
   /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
   close(): void;
+}
+
+/**
+ * An `ObjectClient` with the change feed. `connect` and `open` return one, and `TestObjects` is one. It is a type of its
+ * own, so that a mock or wrapper of `ObjectClient` need not have the feed.
+ */
+export interface FeedClient extends ObjectClient {
+  /**
+   * The change feed: yields every existing object and row, and then their changes. A reader that applies the batches in
+   * order ends up with what the keyspace has. A change may come twice, and states in between may be left out.
+   *
+   * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without a
+   * gap: empty the mirror then, and start again without `after`. After an error with `retryable`, start again with the
+   * last cursor.
+   *
+   * @example
+   * ```ts
+   * import type { FeedClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: FeedClient; // from connect() or open()
+   * const balances = new Map<string, number>();
+   * for await (const { changes, caughtUp } of drumline.changes({ types: [Account] })) {
+   *   for (const change of changes) {
+   *     if (change.removed) balances.delete(change.key);
+   *     else balances.set(change.key, change.state.balance);
+   *   }
+   *   if (caughtUp) break;
+   * }
+   * ```
+   */
+  changes<Type extends ObjectDefinition | string = string>(
+    options?: ChangesOptions<Type>,
+  ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
+
+  /** Like `changes`, with all that an export has, and with marks. @internal */
+  recordChanges(options?: FeedOptions): AsyncGenerator<RecordBatch>;
+
+  /** Gives each shard this bound for its change log: 0 for none, `true` for any. Resolves to the lowest. @internal */
+  setChangeLog(bound: number | true): Promise<number>;
 }
