@@ -14,8 +14,17 @@ export const HOST_FAULTS = [
   "release",
   "rollback",
 ] as const;
-/** object-run.ts carries out the last three. */
-export const OBJECT_FAULTS = [...HOST_FAULTS, "clock", "fullDisk", "fullHeap", "split", "backup", "import"] as const;
+/** object-run.ts carries out the last four. With `feed` the change log is on, and has readers. */
+export const OBJECT_FAULTS = [
+  ...HOST_FAULTS,
+  "clock",
+  "fullDisk",
+  "fullHeap",
+  "split",
+  "backup",
+  "import",
+  "feed",
+] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
 
 /** A proposal that a fault has lost is noticed within this time. */
@@ -24,7 +33,9 @@ export const RECOVERY_MS = 2_000;
 const BRIEF: readonly ObjectFault[] = ["crash", "isolate", "transfer", "killedStop"];
 /** Faults that count as another one in pairs. */
 const ALIKE: Partial<Record<ObjectFault, ObjectFault>> = { crashAll: "crash", killedStop: "crash", cutOff: "isolate" };
-const FEATURES = OBJECT_FAULTS.filter((one) => !(one in ALIKE) && one !== "transfer" && one !== "rollingRestart");
+const FEATURES = OBJECT_FAULTS.filter(
+  (one) => !(one in ALIKE) && !["transfer", "rollingRestart", "feed"].includes(one),
+);
 export const PAIRS: readonly string[] = FEATURES.flatMap((a, at) => FEATURES.slice(at + 1).map((b) => `${a} + ${b}`));
 
 /** Two features meet if one begins before the hosts have recovered from the other. */

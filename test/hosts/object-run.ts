@@ -3,6 +3,8 @@
  * effects, timers and expiry, tallies.ts for calls, reads and messages, and tills.ts for versions and payments. Their
  * clients call while the seed's faults strike. Then comes a phase without faults, and then the checks.
  *
+ * With the fault `feed`, feed-readers.ts adds a fourth type and the readers of the change feed.
+ *
  * Odd seeds keep their objects on disk. Besides the invariants of the types: when all objects are removed and all times of
  * retention have passed, no shard holds more than `EMPTY_BYTES`.
  */
@@ -14,10 +16,12 @@ import { LIMITS } from "../../shared/limits.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { snapshotOf } from "../kit/object-shards.js";
 import type { ClusterRun } from "../kit/seeds/cluster-shrink.js";
+import { Shelf } from "../kit/shelves.js";
 import { checkErrands } from "./errand-checks.js";
 import { ErrandClients } from "./errand-clients.js";
 import type { Situation } from "./errand-history.js";
 import { Errands } from "./errands.js";
+import { FeedReaders, type FeedSituation } from "./feed-readers.js";
 import { HOST_FAULTS, OBJECT_FAULTS, type ObjectFault, ObjectFaults, pairsOf } from "./object-faults.js";
 import { type Backup, backUp, restore } from "./sim-backups.js";
 import { SimObjects } from "./sim-objects.js";
@@ -33,6 +37,8 @@ export const STRIKES = 4;
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
 const EMPTY_BYTES = 1_500;
+/** Tests and planted bugs rely on what the seeds up to this one do, so these draw no `feed`. */
+const FIXED_SEEDS = 100;
 
 export interface ObjectRunOptions {
   readonly seed: number;
@@ -43,18 +49,21 @@ export interface ObjectRunOptions {
 }
 
 export interface ObjectRunResult extends ClusterRun {
-  readonly situations: readonly Situation[];
+  readonly situations: readonly (Situation | FeedSituation)[];
   /** Each meeting of two features, as in "crash + split". */
   readonly pairs: readonly string[];
 }
 
 /** Every fifth seed has only planned stops, so there the count of attempts is exact. */
 function faultsOf(seed: number): readonly ObjectFault[] {
+  const feed = seed > FIXED_SEEDS && seed % 7 !== 0 ? ["feed" as const] : [];
   // Without restarts, long attempts outlast their lease on hosts that no longer lead.
-  if (seed % 5 === 0) return [...(seed % 15 === 0 ? [] : ["rollingRestart" as const]), "transfer", "split"];
+  if (seed % 5 === 0) return [...(seed % 15 === 0 ? [] : ["rollingRestart" as const]), "transfer", "split", ...feed];
   const random = seededRandom(seed);
-  const drawn = OBJECT_FAULTS.map((fault) => ({ fault, at: random.next() })).filter(({ at }) => at < 0.6);
-  return drawn.sort((a, b) => a.at - b.at).map(({ fault }) => fault);
+  const drawn = OBJECT_FAULTS.map((fault) => ({ fault, at: random.next() })).filter(
+    ({ fault, at }) => at < 0.6 && fault !== "feed",
+  );
+  return [...drawn.sort((a, b) => a.at - b.at).map(({ fault }) => fault), ...feed];
 }
 
 export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunResult> {
@@ -66,7 +75,12 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
   const parts = { errands: new Errands(), tills: new Tills(), splits: new SimSplits() };
   const objects = await SimObjects.open(
     seed,
-    (process) => [parts.errands.definitionOn(process), Tally, parts.tills.definitionOf(process.version, process.env)],
+    (process) => [
+      parts.errands.definitionOn(process),
+      Tally,
+      parts.tills.definitionOf(process.version, process.env),
+      ...(faults.includes("feed") ? [Shelf] : []),
+    ],
     { storage, effectsFinishMs: FINISH_MS[(seed >> 1) % FINISH_MS.length] ?? 0, keyspace: parts.splits.attach },
   );
   const run = new Run({ ...parts, objects });
@@ -75,6 +89,7 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
     (error: unknown) => [errorText(error)],
   );
   mock.reset();
+  run.feed?.close();
   for (const { fatal } of objects.cluster.machines) problems.unshift(...fatal.map(errorText));
   const { situations, nemesis } = run;
   const log = [...nemesis.log, ...parts.splits.log].sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
@@ -102,13 +117,14 @@ interface Parts {
 }
 
 class Run {
-  readonly situations: Situation[] = [];
+  readonly situations: (Situation | FeedSituation)[] = [];
   readonly nemesis: ObjectFaults;
+  feed: FeedReaders | undefined;
   readonly #parts: Parts;
   readonly #errands: ErrandClients;
   readonly #tallies: TallyClients;
   readonly #tills: TillClients;
-  readonly #count = (one: Situation): void => void this.situations.push(one);
+  readonly #count = (one: Situation | FeedSituation): void => void this.situations.push(one);
   /** The calls whose outcome must be known. None is open during a downtime, in which it would expire. */
   readonly #open = new Set<Promise<unknown>>();
   #isDown = false;
@@ -140,7 +156,10 @@ class Run {
     const { world } = objects.cluster;
     await world.when("the feature level", () => objects.machines().every(({ level }) => level === FEATURE_LEVEL));
     await world.until(this.#tills.begin());
+    if (faults.includes("feed")) this.feed = new FeedReaders(objects, splits.registry, this.#count);
+    if (this.feed !== undefined) await world.until(this.feed.begin());
     await world.until(this.#trouble(faults, strikes), 300_000);
+    this.feed?.calm();
     await world.until(Promise.all(this.#errands.visits));
     errands.isTroubled = false;
     await world.until(this.nemesis.end(faults.includes("crash") && world.random.int(2) === 0));
@@ -155,6 +174,7 @@ class Run {
     if (splits.counts.aborted > 0) this.#count("split aborted");
     const history = { runs: errands.runs, incidents: this.nemesis.incidents, count: this.#count };
     checkErrands({ ...history, ...(await world.until(this.#errands.readAll())), nowMs: world.wallClockMs });
+    if (this.feed !== undefined) await world.until(this.feed.check());
     await world.until(Promise.all([this.#tallies.check(), this.#tills.check()]));
     await this.#checkRestore();
     await world.until(this.#checkEmptied());
@@ -169,6 +189,7 @@ class Run {
     const running = (): boolean => this.#isRunning;
     const beside = (fault: ObjectFault): Promise<void> => {
       if (fault === "split") return splits.splitWhile(running, nemesis.incidents);
+      if (fault === "feed") return this.#repeat(300, () => this.#certain(async () => await this.feed?.call()));
       if (fault === "backup") return this.#repeat(3_000, () => nemesis.record(fault, () => this.#backUp()));
       if (fault === "import")
         return this.#repeat(2_000, () => this.#certain(() => nemesis.record(fault, () => this.#tills.replace())));
@@ -222,6 +243,7 @@ class Run {
     const read = await restore(saved, (env) => [
       errands.definitionOn({ env, isStopping: () => false }),
       Tally,
+      Shelf,
       tills.definitionOf(version, env),
     ]);
     await checkMessages((key) => read("tally", key, "all"));
