@@ -309,6 +309,17 @@ test("a voter that stays behind is replaced, but not one that follows heavy writ
   }
 });
 
+test("a voter that runs on a sound host, but is not heard by its leader, stays until its successor votes", (t) => {
+  const world = ready(4, 1);
+  const shard = world.shards.get(1) ?? assert.fail();
+  const [id, hostId] = [...shard.membership.voters].find(([voter]) => voter !== shard.leader) ?? assert.fail();
+  const heardMs = world.nowMs;
+  t.mock.method(shard.heardMs, "get", (replicaId: number) => (replicaId === id ? heardMs : world.nowMs));
+  const check = (): void => assert.ok(votersOf(world).length >= 3, `${votersOf(world)}`);
+  runWith(world, [check], 5 * D);
+  assert.equal(holds(world, numberOf(hostId)), false);
+});
+
 test("a new replica that lacks a few large entries for long is not promoted, and moves to a free host", () => {
   const world = ready(5, 1);
   const shard = world.shards.get(1) ?? assert.fail();

@@ -56,6 +56,8 @@ export function stepToTake(
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
   if (old.condition === "running") return false;
+  // The voter runs and its host has no fault, so the leader's own line may be why the leader hears nothing of it.
+  if (old.condition === "unconfirmed" && old.unsound === "behind") return false;
   const { memberSilentMs } = ctx.view.config;
   if (!ctx.held(`unheard.${shard.shardId}.${old.replicaId}.${leader?.info.term}`, 2 * memberSilentMs)) return undefined;
   const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
