@@ -253,6 +253,10 @@ export const ERROR_CODES = {
   ),
   DL_ERR_INTERNAL: unknown("a bug in the process that replied", "report it with that process's log"),
   DL_ERR_BACKUP_DAMAGED: rejected("the backup is damaged or incomplete", "use another one; see drumline backup list"),
+  DL_ERR_ARCHIVE_DAMAGED: rejected(
+    "the archive is damaged or incomplete",
+    "take the file from a copy of the archive, or export another time",
+  ),
   DL_ERR_FILE_EXISTS: rejected("the file exists and would be overwritten", "move it away, or use another path"),
   DL_ERR_NO_CHANGE_LOG: rejected(
     "the change log is off",

@@ -41,6 +41,10 @@ export interface ObjectRecord {
   /** Version of the definition that wrote the state. An import without one takes the version of the hosts. */
   readonly version?: number;
   readonly state?: unknown;
+  /** In an export with `revisions`: an opaque string that changes whenever the object does. An import ignores it. */
+  readonly revision?: string;
+  /** In an import: replaces the object only if this is still its `revision`, with or without `replace`. */
+  readonly ifRevision?: string;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
   /** The `version` and `seed` of the object's alarm. They mean the same as in a timer. */
@@ -145,6 +149,8 @@ export interface ExportPage {
   readonly exact?: boolean;
   /** The client can read versions and seeds of timers and alarms, and versions of rows. Those before version 0.4 cannot. */
   readonly withStamps?: boolean;
+  /** Shards below feature level 7 ignore it. */
+  readonly withRevisions?: boolean;
   /** Limits of the answer in place of those of `PAGE`, up to `EXPORT_PAGES_MAX` times these. Hosts before 0.5 ignore them. */
   readonly records?: number;
   readonly bytes?: number;
@@ -477,7 +483,7 @@ export interface ClosedTarget {
   readonly stops: number;
 }
 
-/** A page of an import. */
+/** A page of an import. A record with `ifRevision` has a page of its own, so that the count tells what became of it. */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
@@ -568,11 +574,12 @@ export const OPERATIONS = {
   /** An empty page is the last. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
-    parse: fields(({ type, after, exact, withStamps, records = PAGE.records, bytes = PAGE.bytes }) => ({
+    parse: fields(({ type, after, exact, withStamps, withRevisions, records = PAGE.records, bytes = PAGE.bytes }) => ({
       type: nameOf(type),
       after: text(after),
       exact: exact === true,
       withStamps: withStamps === true,
+      withRevisions: withRevisions === true,
       records: countOf(records, "the records of a page", EXPORT_PAGES_MAX * PAGE.records),
       bytes: countOf(bytes, "the bytes of a page", EXPORT_PAGES_MAX * PAGE.bytes),
     })),
@@ -598,8 +605,11 @@ export const OPERATIONS = {
   }),
   /** Resolves to the number of objects that were written. */
   import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),
-  /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
-  checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
+  /**
+   * Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. Resolves to true for a record with
+   * `ifRevision`, which hosts before 0.7 would ignore.
+   */
+  checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
   /** What an import would replace. Hosts before 0.4 lack it. */
   sizes: operation<
     { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean },

@@ -53,6 +53,7 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
     /^the nearest replica says \{"soup":3\}$/,
   ],
   "manage-shards": [/^10 shards are healthy$/, /^this process leads orders-1: true$/],
+  mirror: [/^a new mirror: 200 tea$/, /stopped: 5 coffee, 180 tea$/],
   "rate-limiter": [
     /^alice calls 8 times, and 5 calls are allowed$/,
     /^after a host was killed, alice may call: false, bob: true$/,
@@ -62,7 +63,7 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
 const cwd = findTrees().root;
 
 for (const [name, shows] of Object.entries(SHOWS)) {
-  test(`example ${name}`, { skip: name === "sql" && !hasSqlite && NEEDS_NODE }, async () => {
+  test(`example ${name}`, { skip: ["sql", "mirror"].includes(name) && !hasSqlite && NEEDS_NODE }, async () => {
     const main = fileURLToPath(new URL("../../examples/main.js", import.meta.url));
     const { code, lines, errors } = await runProgram([main, name], { cwd, stallMs: 180_000 });
     assert.equal(code, 0, errors);
@@ -80,7 +81,7 @@ test("every file of examples/ that runs is in the list of examples and in its RE
   const readme = readFileSync(join(folder, "README.md"), "utf8");
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".ts"));
   const runnable = files.filter((file) =>
-    /^\S.*await open(Cluster|Deployment)\(|^await withObjects\(/m.test(readFileSync(join(folder, file), "utf8")),
+    /^\S.*await open(Cluster|Deployment)?\(|^await withObjects\(/m.test(readFileSync(join(folder, file), "utf8")),
   );
   assert.deepEqual(runnable.map((file) => file.replace(/(\/main)?\.ts$/, "")).sort(), Object.keys(SHOWS).sort());
   for (const name of files.map((file) => file.replace(/\/.*/, "/"))) {

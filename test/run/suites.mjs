@@ -83,6 +83,7 @@ const NOT_QUICK = [
   "deploy/cli/dev/check-module.test.ts",
   "deploy/cli/dev/source-files.test.ts",
   "deploy/cli/local/certificates.test.ts",
+  "deploy/cli/object/archive/archive.test.ts",
   "deploy/cli/object/inspect.test.ts",
   "deploy/cli/process/join-masters.test.ts",
   "deploy/cli/process/listen.test.ts",

@@ -238,6 +238,12 @@ export const LAYERS: readonly Layer[] = [
     packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild"],
   },
   {
+    // Locks an archive as a host locks its directory.
+    folder: "deploy/cli/object/changes.ts",
+    may: ["shared/", "nodehost/datadir/host-dir.ts", "deploy/cli/"],
+    packages: NODE,
+  },
+  {
     // Locks its directory as a host does.
     folder: "deploy/cli/dev/dev-data.ts",
     may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "deploy/cli/"],

@@ -9,11 +9,13 @@ import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } 
 import { slotOf } from "../../../shared/codec/slots.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import type { ShowProgress } from "../common/progress.js";
 import { readObjectLines } from "./lines.js";
 
 export class ImportFile {
   readonly #file: string;
   readonly #types: readonly string[] | undefined;
+  readonly #progress: ShowProgress | undefined;
   /** The line that was read last. */
   #number = 0;
   /** Numbers of objects that the first pass has checked, and has left out because of their type. */
@@ -21,10 +23,11 @@ export class ImportFile {
   leftOut = 0;
 
   /** Without `types` all lines are imported. */
-  constructor(file: string, types: readonly string[] | undefined) {
+  constructor(file: string, types: readonly string[] | undefined, progress?: ShowProgress) {
     if (types?.length === 0) throw invalid("--type is empty, expected the names of types, separated by commas");
     this.#file = file;
     this.#types = types;
+    this.#progress = progress;
   }
 
   async importWith(
@@ -49,6 +52,7 @@ export class ImportFile {
     const seen = new SeenObjects();
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
+      this.#progress?.(() => `checked ${this.checked} objects so far`);
       types.add(record.type);
       const isObject = record.state !== undefined;
       if (!this.#isChosen(record)) {
@@ -71,8 +75,10 @@ export class ImportFile {
   }
 
   async *#secondPass(): AsyncGenerator<ObjectRecord> {
+    const lines = this.#number;
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
+      this.#progress?.(() => `importing line ${number} of ${lines}`);
       if (this.#isChosen(record)) yield record;
     }
   }

@@ -73,7 +73,17 @@ function recordOf(line: string, place: string): ObjectRecord {
   }
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
-  const { type, key, state: given, version, wakeAt, expireAt, ...rest } = Object(valueFromJson(json, place));
+  const {
+    type,
+    key,
+    state: given,
+    version,
+    wakeAt,
+    expireAt,
+    revision: _,
+    ifRevision,
+    ...rest
+  } = Object(valueFromJson(json, place));
   const { timers, collections, separateRows, separateTimers, collection, rows, wakeVersion, wakeSeed, ...others } =
     rest;
   const state = given ?? undefined;
@@ -83,7 +93,7 @@ function recordOf(line: string, place: string): ObjectRecord {
   const [other] = Object.keys(others);
   if (other !== undefined)
     throw invalid(
-      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers`,
+      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers, revision, ifRevision`,
     );
   for (const [name, value] of Object.entries({ type, key })) {
     if (typeof value !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
@@ -92,6 +102,7 @@ function recordOf(line: string, place: string): ObjectRecord {
     if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
+    ...(ifRevision !== undefined && { ifRevision }),
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),
     ...(expireAt !== undefined && { expireAt }),

@@ -2,6 +2,7 @@
 
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
@@ -10,12 +11,22 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { splitList } from "../../../shared/input/host-port.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
+import { progressOn } from "../common/progress.js";
+import { foldArchive } from "./archive/export.js";
+import type { ObjectName } from "./archive/fold.js";
+import type { Mark } from "./archive/format.js";
+import { ArchiveReader, basesIn } from "./archive/reader.js";
+import { LineSorter } from "./archive/sorter.js";
 import { ImportFile } from "./import.js";
 
 export interface TransferFlags {
   readonly from?: string;
+  readonly at?: string;
+  readonly changedAfter?: string;
   readonly type?: string;
+  readonly revisions?: boolean;
   readonly force?: boolean;
   readonly replace?: boolean;
   readonly dryRun?: boolean;
@@ -32,17 +43,23 @@ export async function exportObjects(
   if (file !== undefined && (file === "" || existsSync(file))) {
     throw invalid(`file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
+  const progress = progressOn(call.output);
   let exported = 0;
-  const write = async (records: AsyncIterable<ObjectRecord>): Promise<void> => {
-    async function* lines(): AsyncGenerator<string> {
-      for await (const record of records) {
-        if (record.state !== undefined) exported += 1;
-        yield `${valueToJson(record)}\n`;
-      }
-    }
-    await (file === undefined ? pipeline(lines, process.stdout, { end: false }) : writeWhole(file, lines()));
+  let mark: Mark | undefined;
+  const onExported = (): void => {
+    exported += 1;
+    progress(() => `exported ${exported} objects so far`);
   };
-  if (from !== undefined) {
+  async function* linesOf(records: AsyncIterable<ObjectRecord>): AsyncGenerator<string> {
+    for await (const record of records) {
+      if (record.state !== undefined) onExported();
+      yield `${valueToJson(record)}\n`;
+    }
+  }
+  const write = (records: AsyncIterable<ObjectRecord>): Promise<void> => writeLines(file, linesOf(records));
+  if (from !== undefined && ((flags.at ?? flags.changedAfter) !== undefined || isArchive(from))) {
+    mark = await exportArchive(call, { ...flags, from, keyspace, file }, onExported);
+  } else if (from !== undefined) {
     const { storedObjects } = await import("./from-backup.js");
     const directory = resolve(dirname(file ?? "."));
     await write(await storedObjects(call, { from, keyspace, type, force, directory }));
@@ -61,12 +78,47 @@ export async function exportObjects(
         throw new OpError("DL_ERR_UNSAFE", `${effects} effects have not finished, and the export would lack them`);
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
-      await write(client.export(type));
+      // Older versions refuse the field, and scripts compare exports. So only keyspaces with a change log get it unasked.
+      const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
+      await write(client.export(type, { revisions }));
     });
   }
   if (file === undefined) return;
-  if (call.output.json) call.output.object({ keyspace, file, exported });
+  if (call.output.json) call.output.object({ keyspace, file, exported, ...(mark && { mark }) });
   else call.output.line(`exported ${exported} objects of keyspace ${keyspace} to ${file}`);
+}
+
+function isArchive(from: string): boolean {
+  try {
+    return basesIn(from).length > 0;
+  } catch {
+    // It may name a backup that only the masters can read.
+    return false;
+  }
+}
+
+async function exportArchive(
+  { output }: Call,
+  request: TransferFlags & { readonly from: string; readonly keyspace: string; readonly file: string | undefined },
+  onExported: () => void,
+): Promise<Mark> {
+  const { from, keyspace, file, changedAfter } = request;
+  const note = (text: string): void => output.note(escaped(text));
+  const onAbsent = ({ type, key }: ObjectName): void => {
+    if (output.json && file !== undefined) output.object({ absent: { type, key } });
+    else note(`${type} ${JSON.stringify(key)} did not exist at the mark`);
+  };
+  // The temporary directory is often in memory.
+  const sorter = new LineSorter(file === undefined ? tmpdir() : dirname(file));
+  try {
+    const { fold, mark } = foldArchive(new ArchiveReader(from, keyspace, progressOn(output)), request, sorter, note);
+    await writeLines(file, fold.lines(changedAfter !== undefined, { onExported, onAbsent }));
+    return mark;
+  } catch (error) {
+    throw error instanceof Error && "path" in error ? invalid(`${from} cannot be read: ${errorText(error)}`) : error;
+  } finally {
+    sorter.close();
+  }
 }
 
 /** Names the objects whose type no host has, because an import with the same module refuses them. */
@@ -84,7 +136,8 @@ function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefi
 }
 
 /** The file gets its name when it is complete, so that nobody imports half of an export. */
-async function writeWhole(file: string, lines: AsyncIterable<string>): Promise<void> {
+async function writeLines(file: string | undefined, lines: AsyncIterable<string> | Iterable<string>): Promise<void> {
+  if (file === undefined) return await pipeline(lines, process.stdout, { end: false });
   const partial = `${file}.partial`;
   try {
     await pipeline(lines, createWriteStream(partial, { mode: 0o600, flush: true }));
@@ -95,18 +148,29 @@ async function writeWhole(file: string, lines: AsyncIterable<string>): Promise<v
   }
 }
 
-export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<void> {
+/** Fails if an object with `ifRevision` was not replaced, so that a script can repeat its correction. */
+export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<number> {
   const { replace = false, dryRun = false } = flags;
-  const source = new ImportFile(file, flags.type === undefined ? undefined : splitList(flags.type));
+  const source = new ImportFile(
+    file,
+    flags.type === undefined ? undefined : splitList(flags.type),
+    progressOn(call.output),
+  );
   const { output } = call;
   const warn = (text: string): void => output.note(escaped(`warning: ${text}`));
-  const { imported, skipped } = await withKeyspace(call, keyspace, (client) => source.importWith(client, flags, warn));
+  const {
+    imported,
+    skipped,
+    conflicts = [],
+  } = await withKeyspace(call, keyspace, (client) => source.importWith(client, flags, warn));
   const { checked, leftOut } = source;
+  const exitCode = conflicts.length > 0 ? EXIT.failed : EXIT.ok;
   if (output.json) {
-    const counts = dryRun ? { dryRun, checked } : { imported, skipped };
+    const counts = dryRun ? { dryRun, checked } : { imported, skipped, ...(conflicts.length > 0 && { conflicts }) };
     output.object({ keyspace, file, ...counts, ...(flags.type !== undefined && { leftOut }) });
-    return;
+    return exitCode;
   }
+  for (const { type, key } of conflicts) output.line(escaped(`not replaced: ${type} ${JSON.stringify(key)}`));
   const why = replace
     ? "were changed meanwhile, or stand twice in the file"
     : "exist already (--replace overwrites them)";
@@ -114,8 +178,11 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     dryRun
       ? `${checked} objects can be imported into keyspace ${keyspace}`
       : `imported ${imported} objects into keyspace ${keyspace}`,
-    skipped > 0 && `${skipped} ${why}`,
+    conflicts.length > 0 &&
+      `${conflicts.length} no longer have the revision in ifRevision: export and correct them again`,
+    skipped > conflicts.length && `${skipped - conflicts.length} ${why}`,
     leftOut > 0 && `${leftOut} of other types are left out`,
   ];
   output.line(parts.filter(Boolean).join("; "));
+  return exitCode;
 }

@@ -1,6 +1,7 @@
 /** Definitions of the verbs of `object`. Other files implement them, and are loaded only when needed. */
 import type { Command } from "commander";
 import type { Run } from "../common/call.js";
+import type { ChangesFlags } from "../object/changes.js";
 import type { CheckFlags } from "../object/check.js";
 import type { ErrorFlags } from "../object/errors.js";
 import type { ListFlags, RepairFlags } from "../object/repair.js";
@@ -62,7 +63,13 @@ function addTransferVerbs(object: Command, run: Run): void {
     .command("export <keyspace> [file]")
     .description("write all objects with their alarms and timers as lines of JSON, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
-    .option("--from <backup>", "read them from this backup; a directory of this machine needs no deployment")
+    .option("--from <backup>", "read them from this backup or archive; a directory of this machine needs no deployment")
+    .option(
+      "--at <time>",
+      'the objects of an archive at this time, such as "2030-01-31 14:05" (default: its last mark)',
+    )
+    .option("--changed-after <time>", "only the objects that have changed in the archive after this time")
+    .option("--revisions", "give each object its revision, for ifRevision (default: only with a change log)")
     .option("--force", "export even if messages between objects are pending; they are left out")
     .action((name: string, file: string | undefined, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
@@ -75,6 +82,18 @@ function addTransferVerbs(object: Command, run: Run): void {
     .option("--dry-run", "check every line, and write nothing")
     .action((name: string, file: string, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
+    );
+  object
+    .command("changes <keyspace>")
+    .description("write all objects and then their changes as lines of JSON, to an archive or to stdout, until stopped")
+    .option("--to <directory>", "keep an archive there for export --at; the same command continues it")
+    .option(
+      "--keep <duration>",
+      "delete what the archive does not need to go back this far, such as 7d (default: keep all)",
+    )
+    .option("--after <cursor>", "without --to: continue after this cursor")
+    .action((name: string, flags: ChangesFlags) =>
+      run(async (call) => (await import("../object/changes.js")).followChanges(call, name, flags))(),
     );
 }
 

@@ -116,6 +116,13 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   "shard export": [DIRECT, notEmpty("to", "expected the absolute path of a new directory")],
   "keyspace create": [PLACE, notZero("shards", "expected at least 1")],
   "keyspace change": [PLACE],
+  "object export": [
+    notWith("revisions", "from"),
+    onlyWith("at", "from"),
+    onlyWith("changed-after", "from"),
+    notWith("force", "at", warning),
+  ],
+  "object changes": [onlyWith("keep", "to"), notWith("after", "to"), notEmpty("to", "expected a directory")],
   "kv get": [DIRECT, notWith("raw", "json", warning)],
   ...Object.fromEntries(["list", "put", "append", "delete", "cas"].map((verb) => [`kv ${verb}`, [DIRECT]])),
   "data inspect": DATA,

@@ -26,6 +26,7 @@ import {
 } from "../../../shared/objects/operations.js";
 import { shown } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import { isConditional } from "../../../shared/objects/revision.js";
 import {
   decodeValue,
   EXACT,
@@ -36,7 +37,7 @@ import {
   type Plain,
   PORTABLE,
 } from "../../../shared/objects/value.js";
-import { shardSupports } from "../../../shared/types/features.js";
+import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type Application, failure, stateOf, tooOld } from "../run/application.js";
@@ -63,6 +64,7 @@ import { takeAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { readChanges, setChangeLog } from "./feed.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
+import { revisionOf } from "./revision.js";
 import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
 import { freeze, retire, thaw } from "./split-orders.js";
 import { repairTasks } from "./task-repair.js";
@@ -119,6 +121,8 @@ type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: 
 type Handled = Exclude<OperationName, "caller" | "inside">;
 
 const FAILING_MAX = 100;
+/** No object has this revision, so an outcome with it never fits. */
+const NO_REVISION = Number.MAX_SAFE_INTEGER;
 
 const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
   failedCalls: { work: "control", onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
@@ -163,7 +167,13 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
       timerPage(machine, machine.find(type, key), { after, withStamps }),
   },
   import: { work: "shardOperation", run: importRecords },
-  checkImport: { work: "shardOperation", run: async (page, request) => void (await outcomesOf(page, request)) },
+  checkImport: {
+    work: "shardOperation",
+    async run(page, request) {
+      await outcomesOf(page, request);
+      return page.records.some(isConditional) || undefined;
+    },
+  },
   sizes: {
     work: "shardOperation",
     run: ({ objects, withEffects }, { machine }) =>
@@ -257,13 +267,18 @@ async function outcomesOf({ records, replace }: ImportPage, request: Request): P
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
   // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
   if (shardSupports(replica.level(), "exactValues") || records.some(hasParts)) await demandLevel(replica, options);
+  if (records.some(isConditional)) {
+    if (!shardSupports(replica.machine.level, "ifRevision"))
+      throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
+    if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
+  }
   return records.map((record) => outcomeOf(request, record, replace));
 }
 
 async function importRecords(page: ImportPage, request: Request): Promise<number> {
   const { replica, machine, options } = request;
   const outcomes = await outcomesOf(page, request);
-  const written = Number(await importPage(outcomes, request));
+  const written = Number(await importPage(outcomes, request, page.records.some(isConditional)));
   // The rows of an object that was skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
@@ -274,7 +289,7 @@ async function importRecords(page: ImportPage, request: Request): Promise<number
  * Resolves to the number of objects that were written. With a call id the entry also stores an answer, so that a
  * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
  */
-async function importPage(outcomes: readonly Outcome[], request: Request): Promise<unknown> {
+async function importPage(outcomes: readonly Outcome[], request: Request, hasCondition: boolean): Promise<unknown> {
   const { replica, machine, call } = request;
   const { id } = call;
   if (id === undefined || outcomes.length > PAGE.records) {
@@ -301,6 +316,18 @@ async function importPage(outcomes: readonly Outcome[], request: Request): Promi
   const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
+  if (hasCondition) {
+    if (fitting.length === 0) return 0;
+    // The answer is stored only with the object. A marker would tell a repeat "written" even if a command came first.
+    const result = await commitImport(
+      encodeEntry(
+        timeMs,
+        fitting.map((outcome) => ({ ...outcome, calls })),
+      ),
+      request,
+    );
+    return result.value === 0 || stored() !== undefined ? 1 : 0;
+  }
   const { data = [] } = await commitImport(encodeEntry(timeMs, [...outcomes, marker]), request);
   const refused = [...data].filter((position) => position < outcomes.length).length;
   const first = refused < data.length ? stored() : undefined;
@@ -377,6 +404,9 @@ function failingOf(task: Task): FailingTask {
 /** Each record is one step, so commands may run between two records, as they do between two pages. */
 async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
+  const hasRevisions =
+    page.withRevisions === true && shardSupports(Math.max(machine.level, replica.level()), "ifRevision");
+  const lineage = hasRevisions ? replica.lineage() : undefined;
   const records: EncodedRecord[] = [];
   let bytes = 0;
   for (const key of machine.keys(type, after, page.records ?? PAGE.records)) {
@@ -411,6 +441,7 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
       ...more,
       ...(timers.length > 0 && { timers }),
       ...(hasMore && { hasMoreTimers: true as const }),
+      ...(lineage !== undefined && { revision: revisionOf(machine, lineage, stored, state) }),
     };
     records.push(record);
     bytes += state.length + key.length + sizeOfParts(record);
@@ -421,6 +452,20 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
 }
 
 /** With revision 0 the outcome fits only if the object does not exist. */
+function replacedRevision(
+  replica: ReplicaPort,
+  { type, key }: Pick<Stored, "type" | "key">,
+  ifRevision: unknown,
+  replace: boolean,
+): number {
+  if (ifRevision === undefined && !replace) return 0;
+  const stored = replica.machine.find(type, key);
+  if (ifRevision === undefined) return stored?.revision ?? 0;
+  return stored && revisionOf(replica.machine, replica.lineage(), stored) === ifRevision
+    ? stored.revision
+    : NO_REVISION;
+}
+
 function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome {
   const { machine } = parts.replica;
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
@@ -446,7 +491,7 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
       `${what} has ${bytes.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
     );
   }
-  const revision = replace ? (machine.find(definition.name, key)?.revision ?? 0) : 0;
+  const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
   const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
   const alarmMs = alarmOf(wakeAt, definition);
   const stored = {

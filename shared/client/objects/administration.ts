@@ -33,6 +33,7 @@ import {
   type ImportTarget,
   importRecords,
   type Operate,
+  withRevisions,
 } from "./transfer.js";
 
 /** How the shards of one keyspace are reached. */
@@ -78,8 +79,10 @@ export class Administration {
   }
 
   /** Yields all objects, or those of one type. */
-  async *export(type?: string): AsyncGenerator<ObjectRecord> {
-    yield* exportShards(this.#operate, await this.#parts.shardIds(), type, this.#parts.successors);
+  async *export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord> {
+    this.#check.names(options, { revisions: true });
+    const operate = options?.revisions === true ? withRevisions(this.#operate) : this.#operate;
+    yield* exportShards(operate, await this.#parts.shardIds(), type, this.#parts.successors);
   }
 
   import(

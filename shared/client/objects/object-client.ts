@@ -168,8 +168,11 @@ export interface ObjectClient {
    */
   errors(selection?: TaskSelection): Promise<FailureReport>;
 
-  /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
-  export(type?: string): AsyncGenerator<ObjectRecord>;
+  /**
+   * Yields all objects, or those of one type. They are read page by page, not at one moment. With `revisions` each has
+   * the `revision` that an import takes as `ifRevision`. Needs role admin.
+   */
+  export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
   /**
    * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked

@@ -13,7 +13,19 @@ export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
 const FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
-  object: ["type", "key", "state", "version", "wakeAt", "wakeVersion", "wakeSeed", "expireAt", ...PARTS],
+  object: [
+    "type",
+    "key",
+    "state",
+    "version",
+    "wakeAt",
+    "wakeVersion",
+    "wakeSeed",
+    "expireAt",
+    ...PARTS,
+    "revision",
+    "ifRevision",
+  ],
   rows: ["type", "key", "collection", "rows"],
   timers: ["type", "key", "timers"],
 };

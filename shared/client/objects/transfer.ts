@@ -16,7 +16,9 @@ import {
   sizeOfParts,
 } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";
+import { checkRevision, isConditional } from "../../objects/revision.js";
 import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
@@ -56,6 +58,8 @@ export interface ImportCounts {
   readonly imported: number;
   /** Objects that existed already, or that a command changed while they were replaced. */
   readonly skipped: number;
+  /** Those of the skipped objects whose revision was not their `ifRevision`. Absent if there are none. */
+  readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
 }
 
 /** The types that a shard has still to export, and the last exported key of the first. */
@@ -85,6 +89,16 @@ export async function* exportShards(
     // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
     for (const record of records) yield* recordsOf(operate, shardId, record);
   }
+}
+
+/** Makes the pages of an export have revisions. */
+export function withRevisions(operate: Operate): Operate {
+  return async (shardId, name, argument) => {
+    if (name !== "export") return await operate(shardId, name, argument);
+    const page = await operate(shardId, "export", { ...Object(argument), withRevisions: true });
+    if (page.every(({ revision }) => revision !== undefined)) return page as never;
+    throw new OpError("DL_ERR_VERSION", levelNeeded("an export with revisions", "ifRevision"));
+  };
 }
 
 /**
@@ -196,6 +210,7 @@ class Pass {
   #untold = 0;
   #total = 0;
   #imported = 0;
+  readonly #conflicts: { readonly type: string; readonly key: string }[] = [];
   readonly #window = new PageWindow();
   /** The page that each shard is writing. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
@@ -209,7 +224,7 @@ class Pass {
     this.#parts = parts;
     this.#rows = new RowImport(parts.operate, parts.writes, this.#warn);
     this.#timers = new TimerImport(parts.operate);
-    this.#looksForLosses = parts.replace && parts.onWarning !== undefined;
+    this.#looksForLosses = parts.onWarning !== undefined;
   }
 
   async run(records: Records): Promise<ImportCounts> {
@@ -235,7 +250,11 @@ class Pass {
     } finally {
       if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
     }
-    return { imported: this.#imported, skipped: this.#total - this.#imported };
+    return {
+      imported: this.#imported,
+      skipped: this.#total - this.#imported,
+      ...(this.#conflicts.length > 0 && { conflicts: this.#conflicts }),
+    };
   }
 
   readonly #warn: Warn = (place, text) => {
@@ -264,7 +283,7 @@ class Pass {
   async #entryOf(shardId: ShardId, given: ObjectRecord, place: string): Promise<Entry> {
     const own = encodeRecord(given);
     const { type, key, version, wakeAt, state, exact = state } = own;
-    const kind = `${shardId} ${version} ${wakeAt === undefined} ${type}`;
+    const kind = `${shardId} ${version} ${wakeAt === undefined} ${isConditional(own)} ${type}`;
     if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
@@ -295,11 +314,11 @@ class Pass {
   /** An index function may throw for any state, so a host must check each record of such a type. */
   async #needsHost({ shardId, record }: Entry): Promise<boolean> {
     const { indexes = [] } = await this.#statusOf(shardId);
-    return indexes.some(({ type }) => type === record.type) || (await this.#mayHaveLosses(shardId));
+    return indexes.some(({ type }) => type === record.type) || (await this.#mayHaveLosses(shardId, record));
   }
 
-  async #mayHaveLosses(shardId: ShardId): Promise<boolean> {
-    if (!this.#looksForLosses) return false;
+  async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
+    if (!this.#looksForLosses || !(this.#parts.replace || isConditional(record))) return false;
     const { rows, effects } = await this.#statusOf(shardId);
     return rows !== undefined || effects !== undefined;
   }
@@ -314,7 +333,10 @@ class Pass {
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
     try {
-      await operateOnce(shardId, "checkImport", { records, replace: false });
+      const knowsRevisions = await operateOnce(shardId, "checkImport", { records, replace: false });
+      if (knowsRevisions !== true && records.some(isConditional)) {
+        throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
+      }
     } catch (error) {
       // Whatever became of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
@@ -323,11 +345,11 @@ class Pass {
 
   /**
    * A page ends before it passes its size, so only a single large object exceeds it. Only with a page of its own is it
-   * known whether an object was written, and so is to get its further timers.
+   * known whether an object was written, and so is to get its further timers, or to be named as a conflict.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
-    const isAlone = entry.later.length > 0;
+    const isAlone = entry.later.length > 0 || isConditional(entry.record);
     const open = this.#pages.get(shardId);
     if (open !== undefined && (isAlone || open.entries.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
       await this.#flush(shardId);
@@ -355,7 +377,9 @@ class Pass {
     this.#pages.delete(shardId);
     await this.#writing.get(shardId);
     while (this.#writing.size > 0 && this.#window.free < pagesOf(all)) await Promise.race(this.#writing.values());
-    const losses = (await this.#mayHaveLosses(shardId)) ? await lossesOf(this.#parts, shardId, all) : [];
+    const losses = (await this.#mayHaveLosses(shardId, all[0]?.record))
+      ? await lossesOf(this.#parts, shardId, all)
+      : [];
     const entries = all.filter((entry, at) => {
       const loss = losses[at];
       if (loss !== undefined) this.#warn(entry.place, loss);
@@ -375,6 +399,8 @@ class Pass {
       const written = await this.#write(first, entries);
       this.#imported += written;
       unsure = 0;
+      if (written === 0 && this.#parts.writes && isConditional(record))
+        this.#conflicts.push({ type: record.type, key: record.key });
       for (const timers of written > 0 ? later : []) {
         await this.#parts
           .operate(shardId, "setTimers", { type: record.type, key: record.key, timers })
@@ -435,7 +461,7 @@ class Pass {
 
 /** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
-  const { type, key, state: value, version = null, wakeAt = null } = Object(given);
+  const { type, key, state: value, version = null, wakeAt = null, ifRevision = null } = Object(given);
   const what = nameOf(given);
   const state = encodeValue(checkState(value, `the state of ${what}`), "state");
   if (state.length > LIMITS.objectStateBytesMax) {
@@ -448,6 +474,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
   }
+  if (ifRevision !== null) checkRevision(ifRevision, what);
   const exact = encodeWith(value, "state", EXACT);
   const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkProvenance(
@@ -456,7 +483,14 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
     `the alarm of ${what}`,
   );
   const alarm = wakeAt !== null && { wakeAt, ...(wakeVersion && { wakeVersion }), ...(wakeSeed && { wakeSeed }) };
-  return { type, key, ...states, ...(version !== null && { version }), ...alarm };
+  return {
+    type,
+    key,
+    ...states,
+    ...(version !== null && { version }),
+    ...alarm,
+    ...(ifRevision !== null && { ifRevision }),
+  };
 }
 
 function pagesOf(entries: readonly Entry[]): number {

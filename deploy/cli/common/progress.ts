@@ -1,0 +1,17 @@
+/** Shows on stderr that a long command is moving. A short command shows nothing. */
+import type { Output } from "./output.js";
+
+const INTERVAL_MS = 5_000;
+
+/** Called after each item. It needs no timer, so it also works in a synchronous loop. */
+export type ShowProgress = (text: () => string) => void;
+
+export function progressOn(output: Pick<Output, "json" | "note">): ShowProgress {
+  let shownMs = performance.now();
+  return (text) => {
+    // With --json, programs read errors from stderr.
+    if (output.json || performance.now() - shownMs < INTERVAL_MS) return;
+    shownMs = performance.now();
+    output.note(text());
+  };
+}

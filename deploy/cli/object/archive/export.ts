@@ -1,0 +1,88 @@
+/** `object export --from --at`: the objects at a mark of an archive, without masters or hosts. */
+
+import type { RecordChange } from "../../../../shared/client/objects/feed.js";
+import { invalid } from "../../../../shared/input/arguments.js";
+import { spanText } from "../../../../shared/text/duration.js";
+import { Fold } from "./fold.js";
+import { type Mark, timeOfBase } from "./format.js";
+import { type ArchiveReader, isMarked, type Marked } from "./reader.js";
+import type { LineSorter } from "./sorter.js";
+import { parseTime, timeText } from "./time.js";
+
+/** A running archiver writes marks more often than this. */
+const STALE_MS = 10_000;
+
+export interface Selection {
+  readonly at?: string | undefined;
+  readonly changedAfter?: string | undefined;
+  readonly type?: string | undefined;
+}
+
+type Note = (text: string) => void;
+
+/** Reads all that the export needs, so that a damaged archive exports nothing. */
+export function foldArchive(
+  archive: ArchiveReader,
+  selection: Selection,
+  sorter: LineSorter,
+  note: Note,
+): { fold: Fold; mark: Mark } {
+  const { at = "now", changedAfter, type } = selection;
+  const end = chooseMark(archive, "--at", at, note);
+  const fold = new Fold(sorter);
+  const types = new Set<string>();
+  const replay = (until: Marked, add: (change: RecordChange, bytes: number) => void): void =>
+    archive.replay(until, (line, bytes) => {
+      const change: RecordChange = JSON.parse(line.toString());
+      types.add(change.type);
+      if (change.type === (type ?? change.type)) add(change, bytes);
+    });
+  if (changedAfter !== undefined) {
+    const since = changedAfter === at ? end : chooseMark(archive, "--changed-after", changedAfter, note);
+    const ends = archive.bases.flatMap((base) => (base < since.header.base ? [] : (lastMarkOf(archive, base) ?? [])));
+    note(`only objects that changed between the marks at ${since.mark.to} and ${ends.at(-1)?.mark.to} are exported`);
+    for (const until of ends) {
+      const laterFrom = until.header.base === since.header.base ? since.bytes : 0;
+      const isInLastBase = until === ends.at(-1);
+      replay(until, (change, bytes) => fold.addHistory(change, { isLater: bytes >= laterFrom, isInLastBase }));
+    }
+  }
+  replay(end, (change) => fold.addChange(change));
+  if (type !== undefined && !types.has(type)) {
+    throw invalid(`--type is "${type}", but the mark has ${[...types].sort().join(" and ") || "no objects"}`);
+  }
+  const { gap, previous } = end.header;
+  if (gap !== undefined && previous !== undefined) {
+    note(`warning: the archive has a gap, because ${gap}. For the objects before the gap, use --at ${previous.to}`);
+  }
+  return { fold, mark: end.mark };
+}
+
+function chooseMark(archive: ArchiveReader, flag: string, word: string, note: Note): Marked {
+  const timeMs = parseTime(flag, word, Date.now());
+  const [oldest] = archive.bases;
+  if (oldest === undefined) {
+    throw invalid(`--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`);
+  }
+  note(`${flag} is read as ${timeText(timeMs)}`);
+  // The clock of the archiver may be ahead of this one.
+  const found = archive.markAt(word === "now" ? Number.POSITIVE_INFINITY : timeMs);
+  if (found === undefined) {
+    for (const { mark } of archive.checkpoints(oldest)) {
+      if (mark) throw invalid(`${flag} is too early: the archive's first mark is at ${timeText(Date.parse(mark.to))}`);
+    }
+    throw invalid(`the archive has no mark yet: its first listing began at ${timeText(timeOfBase(oldest))}`);
+  }
+  const { from, to } = found.mark;
+  note(`its mark has all that was acknowledged before ${from}, and nothing from after ${to}`);
+  const ageMs = timeMs - Date.parse(from);
+  if (ageMs > STALE_MS) note(`warning: the archive has no mark in the ${spanText(ageMs)} before ${flag}`);
+  return found;
+}
+
+function lastMarkOf(archive: ArchiveReader, base: string): Marked | undefined {
+  let last: Marked | undefined;
+  for (const position of archive.checkpoints(base)) if (isMarked(position)) last = position;
+  archive.checkEnd(base, last?.mark);
+  return last;
+}

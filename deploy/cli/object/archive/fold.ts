@@ -1,0 +1,241 @@
+/**
+ * Folds changes into the lines of an export. Neither the keyspace nor one collection needs to fit into memory: a change
+ * is cut into entries, and sorting brings those of an object together, with the latest entry of each row first.
+ *
+ * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains. Age
+ * falls from change to change. Values stay in their JSON form, with their tags.
+ */
+import { crc32 } from "node:zlib";
+import type { RecordChange } from "../../../../shared/client/objects/feed.js";
+import { escapeJson } from "../../../../shared/codec/json-text.js";
+import { PAGE } from "../../../../shared/objects/operations.js";
+import { encodeNumber, type RowKey } from "../../../../shared/objects/order.js";
+import type { LineSorter } from "./sorter.js";
+
+/** In the order in which an object needs them. */
+const KIND = { history: "0", head: "1", timer: "2", row: "3" } as const;
+/** All ages have the same number of digits, so that they sort as text. */
+const FIRST_AGE = 36 ** 9 - 1;
+
+export interface ObjectName {
+  readonly type: string;
+  readonly key: string;
+}
+
+/** Where a change stands, for `--changed-after`. */
+export interface Period {
+  readonly isLater: boolean;
+  readonly isInLastBase: boolean;
+}
+
+export interface FoldListener {
+  onExported(): void;
+  /** The object has changed later, and did not exist at the mark. */
+  onAbsent(object: ObjectName): void;
+}
+
+type Present = Extract<RecordChange, { readonly removed: false }>;
+type Head = [version: number, reset: boolean, collections: [name: string, last: number, cleared: boolean][]];
+
+export class Fold {
+  readonly #sorter: LineSorter;
+  #age = FIRST_AGE;
+
+  constructor(sorter: LineSorter) {
+    this.#sorter = sorter;
+  }
+
+  /** Takes the changes up to the exported mark, in order. */
+  addChange(change: RecordChange): void {
+    const add = this.#entriesOf(change);
+    if (change.removed) {
+      add(KIND.head, "", "", "");
+      return;
+    }
+    const collections = Object.entries(change.collections);
+    const head: Head = [
+      change.version,
+      change.reset,
+      collections.map(([name, { last, cleared }]) => [name, last, cleared]),
+    ];
+    add(KIND.head, "", "", `${JSON.stringify(head)}\t${ownFields(change)}`);
+    for (const name of change.timers?.deleted ?? []) add(KIND.timer, "", sortable(name), "");
+    for (const timer of change.timers?.set ?? []) add(KIND.timer, "", sortable(timer.name), jsonOf(timer));
+    for (const [name, { set, deleted }] of collections) {
+      for (const key of deleted) add(KIND.row, name, sortable(key), "");
+      for (const { key, value, version } of set)
+        add(KIND.row, name, sortable(key), `${jsonOf({ key, value })}\t${version}`);
+    }
+  }
+
+  /**
+   * Takes the changes from the base of `--changed-after` to the last mark, in order. A listing repeats objects that have
+   * not changed, so revisions decide. Those can repeat after a restore, so the state is compared too.
+   */
+  addHistory(change: RecordChange, { isLater, isInLastBase }: Period): void {
+    const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
+    this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase])}`);
+  }
+
+  *lines(onlyChanged: boolean, listener: FoldListener): Generator<string> {
+    let object: FoldedObject | undefined;
+    for (const line of this.#sorter.sorted()) {
+      const [name = "", ...entry] = line.split("\t");
+      if (object?.name !== name) {
+        yield* object?.finish(listener) ?? [];
+        object = new FoldedObject(name, onlyChanged);
+      }
+      yield* object.add(entry);
+    }
+    yield* object?.finish(listener) ?? [];
+  }
+
+  #entriesOf({ type, key }: ObjectName) {
+    const [name, age] = [JSON.stringify([type, key]), (this.#age--).toString(36)];
+    return (kind: string, collection: string, item: string, value: string): void =>
+      this.#sorter.add([name, kind, collection, item, age, value].join("\t"));
+  }
+}
+
+/** The rows of one collection, or the timers. */
+interface Part {
+  readonly last: number;
+  /** The age at which it was last cleared. Older entries do not count. */
+  cleared?: string;
+  readonly items: string[];
+  /** Number of items that were written in lines of their own. */
+  separate: number;
+}
+
+/** Gets the entries of one object in their sorted order, so it goes back in time within each kind and item. */
+class FoldedObject {
+  readonly name: string;
+  #isWanted: boolean;
+  /** The object's stamp at the last mark, or "" if it did not exist then. */
+  #lastStamp: string | undefined;
+  #hasEarlierStamp = false;
+  /** Undefined if the object does not exist at the mark. */
+  #own: { readonly version: number; readonly fields: string } | undefined;
+  /** The age of its last removal or reset. Older entries do not count. */
+  #reset: string | undefined;
+  readonly #timers: Part = { last: 0, items: [], separate: 0 };
+  readonly #collections = new Map<string, Part>();
+  #lastItem = "";
+  #heldChars = 0;
+
+  constructor(name: string, onlyIfChanged: boolean) {
+    this.name = name;
+    this.#isWanted = !onlyIfChanged;
+  }
+
+  /** Returns the lines that come before the line of the object. */
+  add([kind, collection = "", item, age = "", value = "", extra = ""]: readonly string[]): string[] {
+    if (kind === KIND.history) this.#addHistory(value, JSON.parse(extra));
+    else if (!this.#isChosen() || age > (this.#reset ?? age)) return [];
+    else if (kind === KIND.head) this.#addHead(age, value, extra);
+    else if (this.#lastItem !== `${collection} ${item}`) {
+      this.#lastItem = `${collection} ${item}`;
+      const part = kind === KIND.timer ? this.#timers : this.#collections.get(collection);
+      if (part === undefined || value === "" || age > (part.cleared ?? age)) return [];
+      const hasOtherVersion = kind === KIND.row && Number(extra) !== this.#own?.version;
+      part.items.push(hasOtherVersion ? `${value.slice(0, -1)},"version":${extra}}` : value);
+      this.#heldChars += value.length;
+    }
+    return this.#heldChars < PAGE.bytes ? [] : this.#separateLines(() => true);
+  }
+
+  finish(listener: FoldListener): string[] {
+    if (!this.#isChosen()) return [];
+    if (this.#own === undefined) {
+      if (this.#lastStamp !== undefined) listener.onAbsent(this.#objectName());
+      return [];
+    }
+    listener.onExported();
+    const before = this.#separateLines(({ separate }) => separate > 0);
+    const { items: timers, separate: separateTimers } = this.#timers;
+    const parts = [...this.#collections].sort(([a], [b]) => (a < b ? -1 : 1));
+    const collections = parts.map(
+      ([name, { last, items }]) => `${JSON.stringify(name)}:{"last":${last},"rows":[${items}]}`,
+    );
+    const counts = parts.flatMap(([name, { separate }]) => (separate > 0 ? `${JSON.stringify(name)}:${separate}` : []));
+    const fields = [
+      this.#own.fields,
+      timers.length > 0 && `"timers":[${timers}]`,
+      collections.length > 0 && `"collections":{${collections}}`,
+      counts.length > 0 && `"separateRows":{${counts}}`,
+      separateTimers > 0 && `"separateTimers":${separateTimers}`,
+    ];
+    return [...before, this.#line(fields.filter(Boolean).join())];
+  }
+
+  /** An object that exists at the last mark, and has no entry before the time, was created later. */
+  #isChosen(): boolean {
+    return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
+  }
+
+  #addHistory(stamp: string, [isLater, isInLastBase]: readonly boolean[]): void {
+    if (this.#hasEarlierStamp) return;
+    // An object that was removed between two bases has no removal in either.
+    this.#lastStamp ??= isInLastBase ? stamp : "";
+    this.#isWanted ||= stamp !== this.#lastStamp;
+    this.#hasEarlierStamp = !isLater;
+  }
+
+  #addHead(age: string, head: string, fields: string): void {
+    if (head === "") {
+      this.#reset = age;
+      return;
+    }
+    const [version, reset, collections]: Head = JSON.parse(head);
+    this.#own ??= { version, fields };
+    if (reset) this.#reset = age;
+    for (const [name, last, cleared] of collections) {
+      const part = this.#collections.get(name) ?? { last, items: [], separate: 0 };
+      this.#collections.set(name, part);
+      if (cleared) part.cleared ??= age;
+    }
+  }
+
+  #separateLines(isSeparate: (part: Part) => boolean): string[] {
+    this.#heldChars = 0;
+    return [["", this.#timers] as const, ...this.#collections].flatMap(([name, part]) => {
+      if (part.items.length === 0 || !isSeparate(part)) return [];
+      part.separate += part.items.length;
+      const field = part === this.#timers ? '"timers"' : `"collection":${JSON.stringify(name)},"rows"`;
+      return this.#line(`${field}:[${part.items.splice(0)}]`);
+    });
+  }
+
+  #objectName(): ObjectName {
+    const [type, key] = JSON.parse(this.name);
+    return { type, key };
+  }
+
+  #line(fields: string): string {
+    return escapeJson(`${JSON.stringify(this.#objectName()).slice(0, -1)},${fields}}\n`);
+  }
+}
+
+/** The fields that every change has in full, without braces. */
+function ownFields({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }: Present): string {
+  return jsonOf({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }).slice(1, -1);
+}
+
+/** Sorts as the key does in its collection, and has no tab or line feed. */
+function sortable(key: RowKey): string {
+  if (typeof key === "number") return `n${Buffer.from(encodeNumber(key), "latin1").toString("hex")}`;
+  return `s${key.replace(/[^!-\uffff]/g, (low) => ` ${low.charCodeAt(0).toString(36)}`)}`;
+}
+
+/** The inverse of JSON.parse. JSON.stringify alone would write -0 as 0. */
+function jsonOf(value: unknown): string {
+  if (!hasMinusZero(value)) return JSON.stringify(value);
+  if (typeof value === "number") return "-0";
+  if (Array.isArray(value)) return `[${value.map(jsonOf)}]`;
+  const entries = Object.entries(Object(value)).filter(([, item]) => item !== undefined);
+  return `{${entries.map(([name, item]) => `${JSON.stringify(name)}:${jsonOf(item)}`)}}`;
+}
+
+function hasMinusZero(value: unknown): boolean {
+  return typeof value === "object" && value !== null ? Object.values(value).some(hasMinusZero) : Object.is(value, -0);
+}

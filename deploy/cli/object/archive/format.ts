@@ -1,0 +1,88 @@
+/**
+ * The names and lines of an archive (docs/reference/archive.md). A base is a directory of numbered files, which together
+ * hold one run of the feed from its first listing on.
+ *
+ * Every line that is not a change is sealed: it ends with the CRC-32 of its file up to that place. A change counts only
+ * once a sealed line follows it.
+ */
+import { crc32 } from "node:zlib";
+import { valueToJson } from "../../../../nodehost/objects.js";
+import type { RecordBatch, RecordChange } from "../../../../shared/client/objects/feed.js";
+import { isoOf } from "./time.js";
+
+export const FORMAT = 1;
+/** Suffix of the one file that is still being written. */
+export const OPEN = ".open";
+/** Holds the last durable mark. Only this file can tell that the newest files of an archive are missing. */
+export const LAST_MARK = "last-mark.json";
+export const BASE_NAME = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
+export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
+
+const CHANGE_START = Buffer.from('{"type":');
+const SEAL_BYTES = sealOf(0).length;
+
+/** All that was acknowledged before `from` is in the mark, and nothing from after `to`. ISO times sort as text. */
+export interface Mark {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** The first line of each file. */
+export interface Header {
+  readonly archive: number;
+  readonly keyspace: string;
+  readonly base: string;
+  readonly file: number;
+  /** The last mark before this base, so that a reader notices if the earlier base has lost its end. */
+  readonly previous?: Mark | undefined;
+  /** Why the earlier base could not be continued. */
+  readonly gap?: string | undefined;
+}
+
+export interface Checkpoint {
+  readonly cursor: string;
+  readonly mark?: Mark;
+}
+
+export type Sealed = Header | Checkpoint | { readonly end: true };
+
+export function baseName(timeMs: number): string {
+  return `base-${isoOf(timeMs).replaceAll(":", "-")}`;
+}
+
+export function timeOfBase(base: string): number {
+  return Date.parse(base.replace(BASE_NAME, "$1:$2:$3"));
+}
+
+export function fileName(number: number): string {
+  return `${String(number).padStart(6, "0")}.jsonl`;
+}
+
+export function changeLine({ type, ...fields }: RecordChange): string {
+  return `${valueToJson({ type, ...fields })}\n`;
+}
+
+export function isChange(line: Buffer): boolean {
+  return CHANGE_START.every((byte, at) => line[at] === byte);
+}
+
+export function checkpointOf({ cursor, mark }: RecordBatch): Checkpoint {
+  return { cursor, ...(mark && { mark: { from: isoOf(mark.fromMs), to: isoOf(mark.toMs) } }) };
+}
+
+/** `checksum` covers the file before the line. */
+export function sealedLine(content: Sealed, checksum: number): string {
+  const start = JSON.stringify(content).slice(0, -1);
+  return start + sealOf(crc32(start, checksum));
+}
+
+/** Undefined if the line, or the file before it, is not as it was written. */
+export function unseal(line: Buffer, checksum: number): Sealed | undefined {
+  const start = line.subarray(0, -SEAL_BYTES);
+  if (start.length === 0 || line.toString("latin1", start.length) !== sealOf(crc32(start, checksum))) return undefined;
+  return JSON.parse(`${start}}`);
+}
+
+function sealOf(checksum: number): string {
+  return `,"crc":"${checksum.toString(16).padStart(8, "0")}"}\n`;
+}

@@ -1,0 +1,195 @@
+/**
+ * Reads and checks an archive, even while it is being written.
+ *
+ * Invariant: a checkpoint is returned only if all of its base before it is as it was written.
+ */
+import { closeSync, openSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { crc32 } from "node:zlib";
+import { detailOf, isOpError, OpError, systemCode } from "../../../../shared/errors.js";
+import { invalid } from "../../../../shared/input/arguments.js";
+import { bytesText } from "../../../../shared/text/size-text.js";
+import type { ShowProgress } from "../../common/progress.js";
+import { fileLines } from "./file-lines.js";
+import {
+  BASE_NAME,
+  type Checkpoint,
+  FILE_NAME,
+  FORMAT,
+  fileName,
+  type Header,
+  isChange,
+  LAST_MARK,
+  type Mark,
+  OPEN,
+  timeOfBase,
+  unseal,
+} from "./format.js";
+import { isoOf } from "./time.js";
+
+/** The place just after a checkpoint. `offset` and `checksum` are those in its file, and `bytes` counts the whole base. */
+export interface Position extends Checkpoint {
+  readonly header: Header;
+  readonly offset: number;
+  readonly checksum: number;
+  readonly bytes: number;
+}
+
+export type Marked = Position & { readonly mark: Mark };
+
+export function isMarked(position: Position): position is Marked {
+  return position.mark !== undefined;
+}
+
+export function isDamage(error: unknown): error is OpError {
+  return isOpError(error) && error.code === "DL_ERR_ARCHIVE_DAMAGED";
+}
+
+function damaged(detail: string): OpError {
+  return new OpError("DL_ERR_ARCHIVE_DAMAGED", detail);
+}
+
+function unlessMissing<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (systemCode(error) === "ENOENT" || systemCode(error) === "ENOTDIR") return undefined;
+    throw error;
+  }
+}
+
+/** The oldest comes first. */
+export function basesIn(directory: string): string[] {
+  return (unlessMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
+}
+
+export class ArchiveReader {
+  readonly directory: string;
+  readonly bases: readonly string[];
+  readonly #keyspace: string;
+  readonly #progress: ShowProgress;
+  readonly #lastMarkText: string | undefined;
+
+  constructor(directory: string, keyspace: string, progress: ShowProgress) {
+    this.directory = directory;
+    this.#keyspace = keyspace;
+    this.#progress = progress;
+    // This is read first, so that the files have the mark even if the archiver goes on.
+    this.#lastMarkText = unlessMissing(() => readFileSync(join(directory, LAST_MARK), "utf8"));
+    this.bases = basesIn(directory);
+  }
+
+  /** The last mark that the archiver has recorded. A copy of only the finished files has no such record. */
+  recordedMark(): Mark | undefined {
+    if (this.#lastMarkText === undefined) return undefined;
+    const [, from, to] = /"from":\s*"([^"]+)",\s*"to":\s*"([^"]+)"/.exec(this.#lastMarkText) ?? [];
+    if (from !== undefined && to !== undefined) return { from, to };
+    throw damaged(`${join(this.directory, LAST_MARK)} holds no mark: delete this file`);
+  }
+
+  /** The last mark whose second time is not after `timeMs`. Throws if a later one may have been lost. */
+  markAt(timeMs: number): Marked | undefined {
+    let found: Marked | undefined;
+    try {
+      for (const base of this.bases.filter((name) => timeOfBase(name) <= timeMs).reverse()) {
+        let isPassed = false;
+        for (const position of this.checkpoints(base)) {
+          if (!isMarked(position)) continue;
+          const toMs = Date.parse(position.mark.to);
+          if (toMs <= timeMs) found = position;
+          isPassed = toMs >= timeMs;
+          if (isPassed) break;
+        }
+        if (!isPassed) this.checkEnd(base, found?.mark);
+        if (found !== undefined) break;
+      }
+      return found;
+    } catch (error) {
+      if (!isDamage(error) || found === undefined) throw error;
+      throw damaged(`${detailOf(error)}; the last sound mark before that is --at ${found.mark.to}`);
+    }
+  }
+
+  /** Throws if the archive once had a mark after `last` and before the next base. */
+  checkEnd(base: string, last: Mark | undefined): void {
+    const expected = this.#markAfter(base);
+    if (expected === undefined || expected.to <= (last?.to ?? isoOf(timeOfBase(base) - 1))) return;
+    const what = `the archive had a mark at ${expected.to}, but ${join(this.directory, base)} ends before it`;
+    throw damaged(`${what}: its last file is cut off, or later files are missing`);
+  }
+
+  #markAfter(base: string): Mark | undefined {
+    for (const later of this.bases.filter((name) => name > base)) {
+      for (const { header } of this.checkpoints(later)) return header.previous;
+    }
+    return this.recordedMark();
+  }
+
+  /** Passes the changes of a base up to this position to `onChange`, each with the size of the base before it. */
+  replay(end: Position, onChange: (line: Buffer, bytes: number) => void): void {
+    const { base } = end.header;
+    for (const { bytes } of this.checkpoints(base, onChange)) if (bytes === end.bytes) return;
+    throw damaged(`${join(this.directory, base)} was deleted while it was read`);
+  }
+
+  *checkpoints(base: string, onChange?: (line: Buffer, bytes: number) => void): Generator<Position> {
+    const names = readdirSync(join(this.directory, base));
+    const count = names.reduce((most, name) => Math.max(most, Number(FILE_NAME.exec(name)?.[1] ?? 0)), 0);
+    let bytes = 0;
+    for (let number = 1; number <= count; number++) {
+      const path = join(this.directory, base, fileName(number));
+      const { file, isOpen } = openFile(path);
+      let header: Header | undefined;
+      let [offset, checksum, lines, soundLines, isEnded] = [0, 0, 0, 0, false];
+      const progress = () =>
+        `${onChange ? "reading" : "checking"} ${base}: file ${number} of ${count}, ${bytesText(bytes)} so far`;
+      try {
+        for (const line of fileLines(file)) {
+          const before = checksum;
+          checksum = crc32(line, checksum);
+          offset += line.length;
+          bytes += line.length;
+          lines += 1;
+          isEnded = false;
+          this.#progress(progress);
+          if (isChange(line)) {
+            onChange?.(line, bytes - line.length);
+            continue;
+          }
+          const sealed = unseal(line, before);
+          if (sealed === undefined) break;
+          soundLines = lines;
+          if ("archive" in sealed) header = this.#checkHeader(sealed, base, number);
+          else if ("end" in sealed) isEnded = true;
+          else if (header !== undefined) yield { ...sealed, header, offset, checksum, bytes };
+        }
+      } finally {
+        closeSync(file);
+      }
+      // A crash may leave anything after the last checkpoint of the open file.
+      if (isEnded || (isOpen && number === count)) continue;
+      throw damaged(`${path}${isOpen ? OPEN : ""} is cut off or was changed, at or after line ${soundLines + 1}`);
+    }
+  }
+
+  #checkHeader(header: Header, base: string, number: number): Header {
+    const path = join(this.directory, base, fileName(number));
+    if (header.archive !== FORMAT) {
+      throw new OpError("DL_ERR_VERSION", `${path} has format ${header.archive}, expected ${FORMAT}`);
+    }
+    if (header.keyspace !== this.#keyspace) {
+      throw invalid(`${this.directory} is the archive of keyspace ${header.keyspace}, not of ${this.#keyspace}`);
+    }
+    if (header.base === base && header.file === number) return header;
+    throw damaged(`${path} was written as ${join(header.base, fileName(header.file))}`);
+  }
+}
+
+/** A copy may have both forms of a file, and the archiver may finish the file between two attempts. */
+function openFile(path: string): { file: number; isOpen: boolean } {
+  for (const suffix of ["", OPEN, ""]) {
+    const file = unlessMissing(() => openSync(path + suffix, "r"));
+    if (file !== undefined) return { file, isOpen: suffix === OPEN };
+  }
+  throw damaged(`${path} is missing`);
+}

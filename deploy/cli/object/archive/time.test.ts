@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isOpError } from "../../../../shared/errors.js";
+import { fc } from "../../../../test/kit/fast-check.js";
+import { isoOf, parseTime, timeText } from "./time.js";
+
+process.env["TZ"] = "Europe/Berlin";
+const NOW = Date.parse("2030-07-01T23:00:00Z");
+const read = (word: string): string => isoOf(parseTime("--at", word, NOW));
+
+test("a time without a zone is local, and one without a day is today in its zone", () => {
+  for (const [word, expected] of Object.entries({
+    "2030-01-31 14:05": "2030-01-31T13:05:00.000Z",
+    "2030-07-31T14:05:09.5": "2030-07-31T12:05:09.500Z",
+    "2030-01-31T14:05:09,123456789-00:30": "2030-01-31T14:35:09.123Z",
+    "2030-01-31 14:05:09 +0545": "2030-01-31T08:20:09.000Z",
+    "0:30": "2030-07-01T22:30:00.000Z",
+    "0:30 UTC": "2030-07-01T00:30:00.000Z",
+    now: "2030-07-01T23:00:00.000Z",
+  }))
+    assert.equal(read(word), expected, word);
+  assert.equal(timeText(NOW), "2030-07-01T23:00:00.000Z (2030-07-02 01:00:00 local time)");
+});
+
+test("a time that does not exist, or could mean several, is refused", () => {
+  for (const word of [
+    "",
+    "5",
+    "2030-01-31",
+    "01/02/2030 10:00",
+    "2030-02-30 10:00",
+    "2030-03-31 02:30",
+    "24:00",
+    "10:00+99",
+  ]) {
+    assert.throws(() => read(word), { code: "DL_ERR_INVALID_ARGUMENT" }, word);
+  }
+});
+
+test("a printed time is read back, and one with a wrong character is read or refused", () => {
+  const times = fc.integer({ min: 0, max: 4e12 }).map(isoOf);
+  fc.assert(
+    fc.property(times, fc.nat(23), fc.constantFrom("", ..."0139:-+ TZ."), (iso, at, character) => {
+      assert.equal(read(iso), iso);
+      try {
+        read(iso.slice(0, at) + character + iso.slice(at + 1));
+      } catch (error) {
+        assert.ok(isOpError(error), String(error));
+      }
+    }),
+  );
+});

@@ -1,0 +1,35 @@
+/** Times as people type them for an archive, and as the commands print them. */
+import { invalid, mismatch } from "../../../../shared/input/arguments.js";
+
+const TIME =
+  /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?)?$/i;
+const FORMS = 'a time such as "2030-01-31 14:05", 2030-01-31T13:05:00Z, 14:05 for today, or now';
+const MINUTE_MS = 60_000;
+
+export function isoOf(timeMs: number): string {
+  return new Date(timeMs).toISOString();
+}
+
+/** What a clock shows that is `offset` minutes ahead of UTC. Default: the local clock. */
+function clockAt(timeMs: number, offset = -new Date(timeMs).getTimezoneOffset()): string {
+  return isoOf(timeMs + offset * MINUTE_MS).slice(0, -1);
+}
+
+export function timeText(timeMs: number): string {
+  return `${isoOf(timeMs)} (${clockAt(timeMs).slice(0, 19).replace("T", " ")} local time)`;
+}
+
+/** A time without a zone is local time. Throws DL_ERR_INVALID_ARGUMENT. */
+export function parseTime(flag: string, word: string, nowMs: number): number {
+  if (word === "now") return nowMs;
+  const [, day, time, seconds = "00", fraction = "", utc, signedHours, minutes = "00"] = TIME.exec(word.trim()) ?? [];
+  if (time === undefined) throw invalid(mismatch(flag, word, FORMS));
+  const hours = utc === undefined ? signedHours : "+00";
+  const offset = hours === undefined ? undefined : Number(hours) * 60 + Number(hours[0] + minutes);
+  const date = day ?? clockAt(nowMs, offset).slice(0, 10);
+  const clock = `${date}T${time.padStart(5, "0")}:${seconds}.${fraction.padEnd(3, "0").slice(0, 3)}`;
+  const timeMs = Date.parse(hours === undefined ? clock : `${clock}${hours}:${minutes}`);
+  // Date moves February 30, and the hour that summer time skips, to another time.
+  if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
+  throw invalid(mismatch(flag, word, "a day and a time that exist"));
+}

@@ -1,0 +1,263 @@
+/**
+ * Writes the batches of the feed into an archive. Its caller holds the lock of the directory, and drops the writer after
+ * any error: a new writer continues at the last checkpoint.
+ *
+ * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK names
+ * it. A base with a mark is deleted only when a later base has a mark in a finished file.
+ */
+import * as fs from "node:fs";
+import { dirname, join } from "node:path";
+import { crc32 } from "node:zlib";
+import type { RecordBatch } from "../../../../shared/client/objects/feed.js";
+import {
+  baseName,
+  type Checkpoint,
+  changeLine,
+  checkpointOf,
+  FORMAT,
+  fileName,
+  type Header,
+  LAST_MARK,
+  type Mark,
+  OPEN,
+  type Sealed,
+  sealedLine,
+  timeOfBase,
+} from "./format.js";
+import { type ArchiveReader, basesIn, isDamage, type Position } from "./reader.js";
+
+const MIB = 1024 * 1024;
+/** Each mark costs two syncs. */
+const MARK_INTERVAL_MS = 1_000;
+/** A file is finished at either limit. The age bounds what a copy of the finished files lacks. */
+const FILE = { ageMs: 60_000, bytes: 64 * MIB };
+/** An export reads a whole base. So a base also ends when it has `bytes`, and `growth` times the size of its listing. */
+const BASE = { ageMs: 86_400_000, bytes: 1024 * MIB, growth: 5 };
+
+export interface WriterOptions {
+  readonly keyspace: string;
+  /** Infinity keeps all bases. */
+  readonly keepMs: number;
+  readonly now: () => number;
+  readonly note: (text: string) => void;
+}
+
+interface Base {
+  /** The header of its latest file. */
+  header: Header;
+  cursor: string;
+  bytes: number;
+  /** Time and size of the base at its first mark. */
+  listed: { readonly timeMs: number; readonly bytes: number } | undefined;
+}
+
+interface OpenFile {
+  readonly descriptor: number;
+  /** The name that it gets when it is finished. */
+  readonly path: string;
+  readonly openedMs: number;
+  bytes: number;
+  checksum: number;
+}
+
+export class ArchiveWriter {
+  readonly #directory: string;
+  readonly #options: WriterOptions;
+  #base: Base | undefined;
+  #file: OpenFile | undefined;
+  /** The checkpoint of the last batch, unless it is written. */
+  #pending: Checkpoint | undefined;
+  #lastMark: Mark | undefined;
+  #gap: string | undefined;
+
+  constructor(archive: ArchiveReader, options: WriterOptions) {
+    this.#directory = archive.directory;
+    this.#options = options;
+    try {
+      this.#resume(archive);
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      this.endBase(error.message);
+    }
+  }
+
+  /** Where the feed must continue. Undefined if it must begin with a listing. */
+  get cursor(): string | undefined {
+    return this.#base?.cursor;
+  }
+
+  get lastMark(): Mark | undefined {
+    return this.#lastMark;
+  }
+
+  get isListing(): boolean {
+    return this.#base?.listed === undefined;
+  }
+
+  /** Returns false if the base has ended, so that the feed must begin again. */
+  add(batch: RecordBatch): boolean {
+    const base = this.#base ?? this.#beginBase(batch.cursor);
+    const file = this.#file ?? this.#beginFile(base);
+    this.#write(file, batch.changes.map(changeLine).join(""));
+    this.#pending = checkpointOf(batch);
+    base.cursor = batch.cursor;
+    if (file.bytes >= FILE.bytes) this.finishFile();
+    if (batch.mark === undefined) return true;
+    const { toMs } = batch.mark;
+    if (base.listed === undefined) {
+      base.listed = { timeMs: toMs, bytes: base.bytes };
+      this.finishFile();
+      this.#options.note(`${base.header.base} has all objects; its first mark is at ${this.#lastMark?.to}`);
+    }
+    // The clock may have been set back.
+    if (Math.abs(toMs - Date.parse(this.#lastMark?.to ?? "")) >= MARK_INTERVAL_MS) this.#checkpoint(file);
+    const isOld = toMs - base.listed.timeMs >= Math.min(BASE.ageMs, this.#options.keepMs);
+    if (!isOld && base.bytes < Math.max(BASE.bytes, BASE.growth * base.listed.bytes)) return true;
+    this.endBase();
+    return false;
+  }
+
+  /** Call it regularly even without batches: the last file matters most when the deployment is gone. */
+  finishOldFile(): void {
+    if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
+  }
+
+  finishFile(): void {
+    const file = this.#file;
+    if (file === undefined) return;
+    this.#checkpoint(file);
+    this.#seal(file, { end: true });
+    fs.fdatasyncSync(file.descriptor);
+    this.close();
+    fs.renameSync(file.path + OPEN, file.path);
+    syncDirectory(dirname(file.path));
+    if (!this.isListing) this.#deleteOldBases(true);
+  }
+
+  /** `gap` says why the base cannot be continued. */
+  endBase(gap?: string): void {
+    this.finishFile();
+    // Without a mark it is of no use, and listings that keep failing would fill the disk.
+    if (this.#base !== undefined && this.isListing) this.#deleteBase(this.#base.header.base);
+    if (gap !== undefined) this.#options.note(`warning: the archive needs a new base, because ${gap}`);
+    this.#base = undefined;
+    this.#gap = gap;
+  }
+
+  /** Leaves the open file as a crash would. */
+  close(): void {
+    if (this.#file !== undefined) fs.closeSync(this.#file.descriptor);
+    this.#file = undefined;
+  }
+
+  /** Checks the whole last base, because marks that are added to a damaged base could never be exported. */
+  #resume(archive: ArchiveReader): void {
+    this.#lastMark = archive.recordedMark();
+    for (const name of archive.bases.toReversed()) {
+      let [last, mark, listed]: [Position?, (Mark | undefined)?, Base["listed"]?] = [];
+      for (last of archive.checkpoints(name)) {
+        mark = last.mark ?? mark;
+        listed ??= mark && { timeMs: Date.parse(mark.to), bytes: last.bytes };
+      }
+      archive.checkEnd(name, mark);
+      if (last === undefined) {
+        this.#deleteBase(name);
+        continue;
+      }
+      const { header, cursor, bytes, offset, checksum } = last;
+      // Before the first write, so that a shorter --keep helps on a full disk.
+      this.#deleteOldBases(listed !== undefined && listed.bytes <= bytes - offset);
+      this.#lastMark = mark ?? header.previous;
+      this.#base = { header, cursor, bytes, listed };
+      this.#options.note(`continuing ${name}${mark === undefined ? "" : ` after its mark at ${mark.to}`}`);
+      const path = join(this.#directory, name, fileName(header.file));
+      if (fs.existsSync(path)) return;
+      fs.truncateSync(path + OPEN, offset);
+      this.#file = { descriptor: fs.openSync(path + OPEN, "a"), path, openedMs: 0, bytes: offset, checksum };
+      this.finishFile();
+      return;
+    }
+  }
+
+  #beginBase(cursor: string): Base {
+    const { keyspace, now, note } = this.#options;
+    // Readers rely on the order of names and marks, even if the clock was set back.
+    const earlier = [...basesIn(this.#directory).map(timeOfBase), Date.parse(this.#lastMark?.to ?? "") || 0];
+    const base = baseName(Math.max(now(), Math.max(...earlier) + 1));
+    fs.mkdirSync(join(this.#directory, base), { mode: 0o700 });
+    syncDirectory(this.#directory);
+    note(`beginning ${base} with all objects of keyspace ${keyspace}`);
+    const header = { archive: FORMAT, keyspace, base, file: 0, previous: this.#lastMark, gap: this.#gap };
+    this.#base = { header, cursor, bytes: 0, listed: undefined };
+    return this.#base;
+  }
+
+  #beginFile(base: Base): OpenFile {
+    base.header = { ...base.header, file: base.header.file + 1 };
+    const path = join(this.#directory, base.header.base, fileName(base.header.file));
+    // This overwrites a file that a crash has left without a checkpoint.
+    const descriptor = fs.openSync(path + OPEN, "w", 0o600);
+    this.#file = { descriptor, path, openedMs: this.#options.now(), bytes: 0, checksum: 0 };
+    syncDirectory(dirname(path));
+    this.#seal(this.#file, base.header);
+    return this.#file;
+  }
+
+  #checkpoint(file: OpenFile): void {
+    const checkpoint = this.#pending;
+    if (checkpoint === undefined) return;
+    this.#pending = undefined;
+    this.#seal(file, checkpoint);
+    if (checkpoint.mark === undefined) return;
+    fs.fdatasyncSync(file.descriptor);
+    const path = join(this.#directory, LAST_MARK);
+    fs.writeFileSync(path + OPEN, `${JSON.stringify(checkpoint.mark)}\n`, { flush: true });
+    fs.renameSync(path + OPEN, path);
+    this.#lastMark = checkpoint.mark;
+  }
+
+  #seal(file: OpenFile, content: Sealed): void {
+    this.#write(file, sealedLine(content, file.checksum));
+  }
+
+  #write(file: OpenFile, text: string): void {
+    if (text === "") return;
+    const bytes = Buffer.from(text);
+    try {
+      fs.writeFileSync(file.descriptor, bytes);
+    } catch (error) {
+      // A part may be written, so this file must not be finished as it is.
+      this.close();
+      throw error;
+    }
+    file.checksum = crc32(bytes, file.checksum);
+    file.bytes += bytes.length;
+    if (this.#base !== undefined) this.#base.bytes += bytes.length;
+  }
+
+  /** A base serves the times until the next base. */
+  #deleteOldBases(isLastUsable: boolean): void {
+    const { now, keepMs, note } = this.#options;
+    const bases = basesIn(this.#directory).slice(0, isLastUsable ? undefined : -1);
+    for (const base of bases.filter((name) => timeOfBase(name) <= now() - keepMs).slice(0, -1)) {
+      this.#deleteBase(base);
+      note(`deleted ${base}, which is older than --keep`);
+    }
+  }
+
+  /** The last file goes first, so that a crash leaves a shorter base, and not one with a hole. */
+  #deleteBase(base: string): void {
+    const path = join(this.#directory, base);
+    for (const name of fs.readdirSync(path).sort().reverse()) fs.rmSync(join(path, name), { recursive: true });
+    fs.rmdirSync(path);
+  }
+}
+
+function syncDirectory(path: string): void {
+  const descriptor = fs.openSync(path, "r");
+  try {
+    fs.fsyncSync(descriptor);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}

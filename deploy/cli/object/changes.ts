@@ -1,0 +1,148 @@
+/** `object changes`: runs the feed into an archive, or to stdout, until the process is told to stop. */
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
+import type { RecordBatch } from "../../../shared/client/objects/feed.js";
+import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { withKeyspace } from "../common/objects.js";
+import { POLL_MS } from "../common/output.js";
+import { progressOn } from "../common/progress.js";
+import { durationOf } from "../common/words.js";
+import { changeLine, checkpointOf } from "./archive/format.js";
+import { ArchiveReader } from "./archive/reader.js";
+import { ArchiveWriter } from "./archive/writer.js";
+
+/** Interval of the marks of an archive while nothing changes. */
+const IDLE_MS = 2_000;
+/** Interval of the progress lines of an archiver that has caught up. */
+const REPORT_MS = 60_000;
+const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+
+export interface ChangesFlags {
+  readonly to?: string;
+  readonly keep?: string;
+  readonly after?: string;
+}
+
+interface Sink {
+  readonly idleMs?: number;
+  cursor(): string | undefined;
+  /** False makes the feed begin again at `cursor`. */
+  add(batch: RecordBatch): boolean | Promise<boolean>;
+  /** Without it, a gap ends the command. */
+  onGap?(reason: string): void;
+}
+
+interface Run {
+  readonly call: Call;
+  readonly keyspace: string;
+  readonly stop: AbortController;
+}
+
+export async function followChanges(call: Call, keyspace: string, { to, keep, after }: ChangesFlags): Promise<void> {
+  const run = { call, keyspace, stop: new AbortController() };
+  if (to === undefined) return await follow(run, printer(after));
+  const keepMs = keep === undefined ? Number.POSITIVE_INFINITY : durationOf("--keep", keep);
+  const onSignal = (): void => run.stop.abort();
+  for (const signal of SIGNALS) process.once(signal, onSignal);
+  try {
+    const lock = await lockDirectory(to);
+    await archive(run, to, keepMs).finally(() => lock.release());
+  } catch (error) {
+    if (!(error instanceof Error && "syscall" in error)) throw error;
+    const remedy = isDiskFull(error) ? "free some space or shorten --keep" : "correct that";
+    const what = `the archive ${to} cannot be written: ${errorText(error)}`;
+    throw new OpError("DL_ERR_STORAGE_FAILED", `${what}; ${remedy}, and the same command continues it`);
+  } finally {
+    for (const signal of SIGNALS) process.off(signal, onSignal);
+  }
+}
+
+function printer(after: string | undefined): Sink {
+  let cursor = after;
+  return {
+    cursor: () => cursor,
+    async add(batch) {
+      const text = `${batch.changes.map(changeLine).join("")}${JSON.stringify(checkpointOf(batch))}\n`;
+      if (!process.stdout.write(text)) await once(process.stdout, "drain");
+      cursor = batch.cursor;
+      return true;
+    },
+  };
+}
+
+async function archive(run: Run, directory: string, keepMs: number): Promise<void> {
+  const { call, keyspace, stop } = run;
+  const note = (text: string): void => call.output.note(escaped(text));
+  const progress = progressOn(call.output);
+  const reader = new ArchiveReader(directory, keyspace, progress);
+  const writer = new ArchiveWriter(reader, { keyspace, keepMs, now: Date.now, note });
+  let changes = 0;
+  const summary = (): string => `archived ${changes} changes; last mark: ${writer.lastMark?.to ?? "none yet"}`;
+  let failure: unknown;
+  const finishOldFile = (): void => {
+    try {
+      writer.finishOldFile();
+    } catch (error) {
+      failure = error;
+      writer.close();
+      stop.abort();
+    }
+  };
+  const timers = [setInterval(finishOldFile, POLL_MS), setInterval(() => note(summary()), REPORT_MS)];
+  try {
+    await follow(run, {
+      idleMs: IDLE_MS,
+      cursor: () => writer.cursor,
+      onGap: (reason) => writer.endBase(reason),
+      add(batch) {
+        changes += batch.changes.length;
+        if (batch.mark === undefined && batch.changes.length > 0) progress(summary);
+        return writer.add(batch);
+      },
+    }).catch((error) => {
+      // After an error of the feed the file is sound, and a copy must get it.
+      if (!isOpError(error)) throw error;
+      failure = error;
+    });
+    writer.finishFile();
+    if (failure !== undefined) throw failure;
+  } finally {
+    for (const timer of timers) clearInterval(timer);
+    writer.close();
+  }
+  if (call.output.json) call.output.object({ keyspace, directory, changes, mark: writer.lastMark });
+  else call.output.line(summary());
+}
+
+/** Once the deployment has answered, this outlasts its outages. Each attempt asks the masters for the hosts again. */
+async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
+  let hasAnswered = false;
+  let outage: string | undefined;
+  while (!signal.aborted) {
+    try {
+      await withKeyspace(call, keyspace, async (client) => {
+        hasAnswered = true;
+        for await (const batch of client.recordChanges({ after: sink.cursor(), idleMs: sink.idleMs, signal })) {
+          if (outage !== undefined && batch.caughtUp) {
+            call.output.note("the feed has caught up again");
+            outage = undefined;
+          }
+          if (signal.aborted || !(await sink.add(batch))) return;
+        }
+      });
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      if (signal.aborted) return;
+      if (error.code === "DL_ERR_CURSOR_EXPIRED" && sink.onGap !== undefined) sink.onGap(error.message);
+      else if (!hasAnswered || !(error.retryable || error.outcome === "unknown")) throw error;
+      else if (outage !== error.code) {
+        call.output.note(escaped(`warning: the feed is interrupted, and keeps trying: ${error.message}`));
+        outage = error.code;
+      }
+      await sleep(POLL_MS);
+    }
+  }
+}

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { exportShard, importRecords, withRevisions } from "../../../shared/client/objects/transfer.js";
+import type { ObjectRecord, Operate } from "../../../shared/objects/operations.js";
+import { all } from "../../../test/kit/data-model.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { collection, defineObject, encodeValue } from "../../objects.js";
+import { TestObjects } from "../../testkit/test-objects.js";
+
+const Account = defineObject("account", {
+  initial: () => ({ n: 0 }),
+  collections: { notes: collection() },
+  commands: {
+    add: ({ state }, n: number) => (state.n += n),
+    note: ({ collections }, text: string) => void collections.notes.set("a", text),
+    plan: ({ schedule, now }) => schedule("later", now + 1e9, "add", 1),
+    unplan: ({ unschedule }) => unschedule("later"),
+    end: ({ remove }) => remove(),
+  },
+});
+
+async function corrections(objects: TestObjects): Promise<ObjectRecord[]> {
+  const records = await all(objects.export("account", { revisions: true }));
+  return records.map((record) => ({ ...record, state: { n: 100 }, ifRevision: record.revision ?? "" }));
+}
+
+test("ifRevision replaces only the objects that have not changed, and the import names the others", async () => {
+  for (const replace of [false, true]) {
+    const objects = new TestObjects([Account]);
+    const account = (key: string) => objects.object(Account, key);
+    const changed = ["back", "gone", "row", "state", "timer"];
+    for (const key of [...changed, "same"]) await Promise.all([account(key).note("old"), account(key).plan()]);
+    const records = await corrections(objects);
+    for (const n of [1, -1]) await account("back").add(n);
+    await Promise.all([
+      account("gone").end(),
+      account("row").note("new"),
+      account("state").add(1),
+      account("timer").unplan(),
+    ]);
+    const expected = (await all(objects.export())).map((one) =>
+      one.key === "same" ? { ...one, state: { n: 100 } } : one,
+    );
+    const { imported, skipped, conflicts } = await objects.import(records, { replace, onWarning: assert.fail });
+    assert.deepEqual([imported, skipped, conflicts?.map(({ key }) => key).sort()], [1, 5, changed]);
+    assert.deepEqual(await all(objects.export()), expected);
+  }
+});
+
+test("the same log index in another history is another revision, and a bare index is refused", async () => {
+  const [one, other] = [new TestObjects([Account]), new TestObjects([Account])];
+  await one.object(Account, "a").add(1);
+  await other.object(Account, "a").add(2);
+  const { revision } = await one.inspect("account", "a");
+  assert.equal((await other.inspect("account", "a")).revision, revision);
+  assert.equal((await other.import(await corrections(one), {})).imported, 0);
+  const record = { type: "account", key: "a", state: {}, ifRevision: revision as never };
+  await assert.rejects(one.import([record]), /record 1: ifRevision of account "a"/);
+});
+
+test("a correction that would delete rows gets the warning of replace", async () => {
+  const objects = new TestObjects([Account]);
+  await objects.object(Account, "a").note("x");
+  const warnings: string[] = [];
+  const records = (await corrections(objects)).map((record) => ({ ...record, collections: {} }));
+  await objects.import(records, { dryRun: true, onWarning: (text) => warnings.push(text) });
+  assert.match(warnings.join(), /deletes its 1 rows of notes/);
+});
+
+test("a page that is sent again says what became of its object, even if a command overtook it", async () => {
+  for (const isOvertaken of [false, true]) {
+    const shards = Object.assign(new ObjectShards([Account]), { level: 7 });
+    await shards.call("a", "add", [1]);
+    const [{ revision = "" } = {}] = await all(exportShard(withRevisions(shards.operate.bind(shards)), 1, undefined));
+    const records = [{ type: "account", key: "a", state: encodeValue({ n: 100 }, "state"), ifRevision: revision }];
+    const id = { client: "importer", number: 1, confirmed: 0, latestMs: shards.now + 60_000 };
+    const send = () => shards.ask(1, "import", { records, replace: false }, { id });
+    shards.commitMs = 100;
+    const command = isOvertaken && shards.send("a", "add", [1]);
+    await shards.world.until(new Promise<void>((resolve) => shards.env.timers.after(50, resolve)));
+    const counts = [...(await shards.world.until(Promise.all([send(), send()]))), await shards.world.until(send())];
+    await command;
+    assert.deepEqual([counts, await shards.call("a", "add", [0])], isOvertaken ? [[0, 0, 0], 2] : [[1, 1, 1], 100]);
+  }
+});
+
+test("below their level revisions are refused, even if the host ignores them", async () => {
+  const shards = Object.assign(new ObjectShards([Account]), { level: 5 });
+  await shards.call("a", "add", [1]);
+  const present: Operate = shards.operate.bind(shards);
+  const old: Operate = async (shardId, name, argument) =>
+    name === "checkImport" ? (undefined as never) : await present(shardId, name, argument);
+  const record = { type: "account", key: "a", version: 1, state: { n: 1 } };
+  await assert.rejects(all(exportShard(withRevisions(present), 1, undefined)), { code: "DL_ERR_VERSION" });
+  for (const operate of [present, old]) {
+    const records = [record, { ...record, key: "b", ifRevision: "1-00000000" }].values();
+    const target = { operate, shardOf: async () => 1, write: () => assert.fail("written") };
+    await assert.rejects(
+      importRecords(records, target, { replace: true }),
+      /record 2: ifRevision needs feature level 7/,
+    );
+  }
+});

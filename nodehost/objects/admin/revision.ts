@@ -1,0 +1,24 @@
+/** The revision that an export gives an object, and with which an import compares `ifRevision`. */
+import { crc32 } from "node:zlib";
+import { revisionText } from "../../../shared/objects/revision.js";
+import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import type { ShardMachine } from "../state/machine.js";
+import type { Stored } from "../state/stored-object.js";
+import { timerPage } from "./timer-transfer.js";
+
+/**
+ * Two keyspaces, or two restores of one backup, can have the same lineage, so the checksum also covers the content. It
+ * covers alarm and timers because their end does not change the log index of the object.
+ */
+export function revisionOf(
+  machine: ShardMachine,
+  lineage: number,
+  stored: Stored,
+  state = encodeWith(stored.state, "state", EXACT),
+): string {
+  const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);
+  const timers = timerPage(machine, stored, {}).timers.map(({ name }) => name);
+  const hasAlarm = machine.tasks.alarmOf(stored.type, stored.key) !== undefined;
+  const parts = JSON.stringify([lineage, stored.version, collections ?? [], timers, hasAlarm]);
+  return revisionText(stored.revision, crc32(parts, crc32(state)));
+}

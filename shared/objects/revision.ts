@@ -1,0 +1,25 @@
+/**
+ * The revision of an exported object: the log index of its last change, and a checksum. The index alone can repeat in
+ * another keyspace, and after a restore or `recover`.
+ */
+import { hex32 } from "../codec/mix.js";
+import { invalid } from "../input/arguments.js";
+import { shown } from "./order.js";
+import { isPlain } from "./value.js";
+
+export function revisionText(index: number, checksum: number): string {
+  return `${index}-${hex32(checksum)}`;
+}
+
+/** True for a record with `ifRevision`. */
+export function isConditional(record: unknown): boolean {
+  return isPlain(record) && record["ifRevision"] !== undefined;
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkRevision(revision: unknown, what: string): void {
+  if (typeof revision === "string" && /^\d+-[0-9a-f]{8}$/.test(revision)) return;
+  throw invalid(
+    `ifRevision of ${what} is ${shown(revision)}, expected the revision of an export, such as "17-5d41402a"`,
+  );
+}
