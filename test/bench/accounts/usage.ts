@@ -53,3 +53,27 @@ export function privateMiB(pid: number): number {
 export function memoryMiB(pids: readonly number[]): number {
   return sum(withChildren(pids), (pid) => numberIn(`/proc/${pid}/smaps_rollup`, /^Pss:\s+(\d+)/m)) / 1024;
 }
+
+export interface DiskUsage {
+  readonly cpuMs: number;
+  readonly readBytes: number;
+  /** Page faults of the event loop's thread that had to wait for the disk. */
+  readonly waits: number;
+}
+
+/** Fields of /proc/PID/stat, counted from the one after the name. Its times are in ticks of 10 ms. */
+const STAT = { majorFaults: 9, times: [11, 12, 13, 14], tickMs: 10 };
+
+/** Includes the child processes that have ended. `before` is subtracted. */
+export function diskUsageOf(
+  pids: readonly number[],
+  before: DiskUsage = { cpuMs: 0, readBytes: 0, waits: 0 },
+): DiskUsage {
+  const field = (path: string, at: number): number =>
+    Number(textOf(`${path}/stat`).split(") ")[1]?.split(" ")[at] ?? 0);
+  return {
+    cpuMs: STAT.tickMs * sum(pids, (pid) => sum(STAT.times, (at) => field(`/proc/${pid}`, at))) - before.cpuMs,
+    readBytes: sum(pids, (pid) => numberIn(`/proc/${pid}/io`, /^read_bytes: (\d+)/m)) - before.readBytes,
+    waits: sum(pids, (pid) => field(`/proc/${pid}/task/${pid}`, STAT.majorFaults)) - before.waits,
+  };
+}

@@ -24,7 +24,8 @@ interface Account {
 
 /** `home` is the folder of a package, or of a built checkout. */
 export async function startDrumline(home: string, storage: ObjectStorage, place: Place): Promise<Subject> {
-  const cluster = await startCluster(home, storage, place);
+  const cluster = await startCluster({ home, code: application(home) }, place);
+  await createKeyspace(cluster, storage);
   const connectAll = () => connect(cluster.liveHosts.map(({ apiAddress }) => apiAddress));
   let client = await connectAll();
   place.defer(() => client.close());
@@ -38,10 +39,7 @@ export async function startDrumline(home: string, storage: ObjectStorage, place:
     pids: () => cluster.liveHosts.map(({ process }) => process.pid),
     work: {
       snapshot: () => snapshot(cluster),
-      async backup() {
-        const { failed } = await cluster.control.backup({ to: join(place.directory, "backups"), ...PATIENT });
-        assert.equal(failed, 0);
-      },
+      backup: () => backup(cluster, join(place.directory, "backups")),
       split: () => split(cluster),
       rolling: () => restartEach(cluster),
       failover: () => failover(cluster),
@@ -62,7 +60,19 @@ export async function startDrumline(home: string, storage: ObjectStorage, place:
   };
 }
 
-async function startCluster(home: string, storage: ObjectStorage, { directory, defer }: Place): Promise<LocalCluster> {
+export interface Servers {
+  readonly home: string;
+  /** The module of the app `accounts`. */
+  readonly code: string;
+  readonly heapMiB?: number;
+}
+
+export async function startCluster(
+  { home, code, heapMiB }: Servers,
+  { directory, defer }: Place,
+): Promise<LocalCluster> {
+  const env = serverVariablesOf(home);
+  if (heapMiB !== undefined) env["NODE_OPTIONS"] = `${env["NODE_OPTIONS"] ?? ""} --max-old-space-size=${heapMiB}`;
   const module = join(directory, "accounts.mjs");
   const cluster = new LocalCluster({
     directory,
@@ -70,20 +80,28 @@ async function startCluster(home: string, storage: ObjectStorage, { directory, d
     fixedHostPorts: true,
     program: join(home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
-    hostProcess: { env: serverVariablesOf(home) },
+    hostProcess: { env },
   });
   defer(() => cluster.stop());
   const recorder = `import { recordStops } from "${new URL("stops.js", import.meta.url)}";`;
   const record = `recordStops(${JSON.stringify(join(directory, "stops"))});`;
-  await writeFile(module, [recorder, application(home), record].join("\n"));
+  await writeFile(module, [recorder, code, record].join("\n"));
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(HOSTS);
   const { control } = cluster;
   await eventually("all hosts", async () => (await control.hosts()).filter((h) => h.state === "up").length === HOSTS);
+  return cluster;
+}
+
+export async function createKeyspace({ control }: LocalCluster, storage: ObjectStorage): Promise<void> {
   await eventually("the keyspace", () => control.createKeyspace("main", { app: "accounts", storage }));
   await control.waitForKeyspace("main", PATIENT);
-  return cluster;
+}
+
+export async function backup({ control }: LocalCluster, to: string): Promise<void> {
+  const { failed } = await control.backup({ to, ...PATIENT });
+  assert.equal(failed, 0);
 }
 
 /** Each host saves all its replicas. */
@@ -126,11 +144,11 @@ async function failover({ hosts, control }: LocalCluster): Promise<void> {
 }
 
 /** From the start of a new host, until it is a voter of every shard. */
-async function repair(cluster: LocalCluster, begin: Begin): Promise<void> {
+export async function repair(cluster: LocalCluster, begin: Begin, shardIds?: readonly number[]): Promise<void> {
   const { hosts, control } = cluster;
   const lost = hosts.at(-1) ?? assert.fail();
   await failover(cluster);
-  const live = new Set((await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
+  const live = new Set(shardIds ?? (await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
   await begin();
   await cluster.startHosts(1);
   const isWhole = ({ state, operationId, replicas }: ManagedShard): boolean =>

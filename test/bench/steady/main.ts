@@ -1,19 +1,23 @@
 /** `npm run bench -- steady`: repairs, restarts, splits and backups of real data, and what callers notice of them. */
+
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";
 import { aligned, shown } from "../accounts/report.js";
 import { commit, homeOf, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { startDrumline } from "./drumline.js";
+import { HEAP_MIB, LARGE_SYSTEMS, LARGE_WORK, type LargePhase, measureLarge } from "./large.js";
+import { VALUE_BYTES } from "./large-stores.js";
 import { type Figures, measureSteady } from "./run.js";
-import { type Place, WORK, type Work } from "./subject.js";
+import { type Place, WORK } from "./subject.js";
 import { startValkey } from "./valkey.js";
 
 const SYSTEMS = ["memory", "disk", "valkey"] as const;
 
 interface Flags {
-  readonly systems: (typeof SYSTEMS)[number][];
-  readonly rows: Work[];
+  readonly systems?: string[];
+  readonly rows?: string[];
+  readonly megabytes?: number;
   readonly objects: number;
   readonly rate: number;
   readonly seconds: number;
@@ -23,20 +27,27 @@ interface Flags {
 }
 
 const list = (text: string): string[] => text.split(",");
-const problemOf = (flag: string, given: readonly string[], known: readonly string[]): string | undefined =>
-  given.every((id) => known.includes(id)) ? undefined : `${flag} takes some of ${known.join(", ")}`;
+const problemOf = (flag: string, given: readonly string[] | undefined, known: readonly string[]): string | undefined =>
+  (given ?? []).every((id) => known.includes(id)) ? undefined : `${flag} takes some of ${known.join(", ")}`;
 
 const flags = read<Flags>(
   command("bench -- steady", "The times of background work with real data, and of the calls beside it")
-    .option("--systems <ids>", "objects in memory, objects on disk, and Valkey", list, [...SYSTEMS])
-    .option("--rows <ids>", "only this work", list, [...WORK])
+    .option("--systems <ids>", `some of ${SYSTEMS}; with --megabytes of ${LARGE_SYSTEMS}`, list)
+    .option("--rows <ids>", `some of ${WORK}; with --megabytes of ${LARGE_WORK}`, list)
+    .option(
+      "--megabytes <n>",
+      `values of 8 kB on each host, with heaps of ${HEAP_MIB} MiB and a cold page cache`,
+      positive,
+    )
     .option("--objects <n>", "number of accounts", positive, 1_000_000)
     .option("--rate <n>", "calls a second", positive, 1_000)
     .option("--seconds <n>", "length of the rest", positive, 10)
     .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
     .option("--build <build>", "measure the servers of a built checkout or a release, such as 5b8cd093")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
-  ({ rows, systems }) => problemOf("--rows", rows, WORK) ?? problemOf("--systems", systems, SYSTEMS),
+  ({ rows, systems, megabytes }) =>
+    problemOf("--rows", rows, megabytes ? LARGE_WORK : WORK) ??
+    problemOf("--systems", systems, megabytes ? LARGE_SYSTEMS : SYSTEMS),
 );
 
 function report({ phases, maximum, memoryMiB, restartsMs }: Figures): string {
@@ -50,19 +61,39 @@ function report({ phases, maximum, memoryMiB, restartsMs }: Figures): string {
   ].join("\n");
 }
 
+function reportLarge(phases: readonly LargePhase[]): string {
+  const rows = phases.map((one) => {
+    const times = [one.tookMs / 1_000, one.p50Ms, one.p99Ms, one.slowestMs];
+    const usage = [one.cpuMs / 1_000, one.readBytes / 1e6, one.memoryMiB, one.fileBytes / 1e6];
+    return [one.name, ...[...times, ...usage].map(shown), `${one.waits}`, `${one.failed}`];
+  });
+  const usage = ["processor s", "MB read", "private MiB", "MB of files", "waits for the disk"];
+  return aligned([["during", "seconds", "median", "p99", "longest call", ...usage, "failed"], ...rows]);
+}
+
 const home = flags.build === undefined ? ROOT : await homeOf(flags.build);
 console.log(`${flags.build ?? `commit ${commit()}`}, ${JSON.stringify(machine())}`);
-console.log(`${flags.objects} accounts, ${flags.rate} calls a second; times in ms`);
-for (const system of flags.systems) {
-  const start = (place: Place) => (system === "valkey" ? startValkey(place) : startDrumline(home, system, place));
-  const figures = await measureSteady(start, {
-    work: flags.rows,
+const objects = flags.megabytes === undefined ? flags.objects : Math.ceil((1e6 * flags.megabytes) / VALUE_BYTES);
+console.log(`${objects} accounts, ${flags.rate} calls a second; times in ms`);
+for (const system of flags.systems ?? (flags.megabytes === undefined ? SYSTEMS : LARGE_SYSTEMS)) {
+  const options = {
     rounds: flags.repeat,
-    objects: flags.objects,
+    objects,
     rate: flags.rate,
     restMs: 1_000 * flags.seconds,
     under: flags.dir,
-    note: (text) => process.stderr.write(`bench: ${system}: ${text}\n`),
+    note: (text: string) => process.stderr.write(`bench: ${system}: ${text}\n`),
+  };
+  if (flags.megabytes !== undefined) {
+    const phases = await measureLarge({ ...options, home, system, work: flags.rows ?? LARGE_WORK });
+    console.log(`\n${system}\n${reportLarge(phases)}\nevery value is right, and the replicas are equal`);
+    continue;
+  }
+  const start = (place: Place) =>
+    system === "valkey" ? startValkey(place) : startDrumline(home, system === "disk" ? "disk" : "memory", place);
+  const figures = await measureSteady(start, {
+    ...options,
+    work: WORK.filter((id) => flags.rows?.includes(id) ?? true),
   });
   console.log(`\n${system}\n${typeof figures === "string" ? `left out: ${figures}` : report(figures)}`);
 }

@@ -40,20 +40,30 @@ const CREATED_AT_ONCE = 20_000;
 const WARMUP_MS = 10_000;
 const MAXIMUM_MS = 10_000;
 /** A prime, so that the calls reach all accounts. */
-const STRIDE = 7_919;
+export const STRIDE = 7_919;
 /** One in this many accounts is checked. */
 const SAMPLED = 100;
 
 /** A text says why the system cannot run here. */
-export async function measureSteady(
+export function measureSteady(
   start: (place: Place) => Promise<Subject | string>,
   options: SteadyOptions,
 ): Promise<Figures | string> {
+  return inPlace(options, async (place) => {
+    const subject = await start(place);
+    return typeof subject === "string" ? subject : await measure(subject, place.directory, options);
+  });
+}
+
+/** Removes the directory afterwards, and ends all that `use` has deferred. */
+export async function inPlace<T>(
+  options: Pick<SteadyOptions, "under" | "objects">,
+  use: (place: Place) => Promise<T>,
+): Promise<T> {
   const directory = await mkdtemp(join(options.under, "drumline-steady-"));
   const undos: (() => unknown)[] = [];
   try {
-    const subject = await start({ directory, objects: options.objects, defer: (undo) => void undos.push(undo) });
-    return typeof subject === "string" ? subject : await measure(subject, directory, options);
+    return await use({ directory, objects: options.objects, defer: (undo) => void undos.push(undo) });
   } finally {
     for (const undo of undos.reverse()) await undo();
     await rm(directory, { recursive: true, force: true });

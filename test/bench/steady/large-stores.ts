@@ -1,0 +1,85 @@
+/** The two stores on disk, with values that fill two pages each. A value is a counter and a text that names its key. */
+import assert from "node:assert/strict";
+import { crc32 } from "node:zlib";
+import type { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
+import { KvClient } from "../../../nodehost/kv.js";
+import { connect } from "../../../nodehost/objects.js";
+import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
+import { isOpError } from "../../../shared/errors.js";
+import { eventually } from "../../kit/wait.js";
+import { exportOf } from "../accounts/drumline-driver.js";
+import type { Defer } from "../accounts/servers.js";
+import { createKeyspace } from "./drumline.js";
+import { PATIENT } from "./subject.js";
+
+export const VALUE_BYTES = 8_192;
+const TEXT_LENGTH = 7_800;
+const KV_SHARDS = 16;
+
+export interface LargeStore {
+  create(numbers: readonly number[]): Promise<unknown>;
+  /** Raises the counter by one, which makes it `count`. */
+  raise(number: number, count: number): Promise<unknown>;
+  /** The counter, and the CRC of the text. */
+  read(number: number): Promise<[count: number, checksum: number]>;
+}
+
+export function textOf(number: number): string {
+  return "".padEnd(TEXT_LENGTH, `${number} `);
+}
+
+export const largeApplication = (home: string): string => `import { crc32 } from "node:zlib";
+import { defineObject } from "${exportOf(home, "drumline/objects")}";
+
+export const Account = defineObject("account", {
+  initial: () => ({ count: 0, text: "" }),
+  commands: { raise: ({ state }) => ++state.count },
+  queries: { read: ({ state }) => [state.count, crc32(state.text)] },
+});`;
+
+interface Account {
+  raise(): Promise<number>;
+  read(): ReturnType<LargeStore["read"]>;
+}
+
+export async function openObjects(cluster: LocalCluster, defer: Defer): Promise<LargeStore> {
+  await createKeyspace(cluster, "disk");
+  const client = await connect(cluster.hosts.map(({ apiAddress }) => apiAddress));
+  defer(() => client.close());
+  const at = (number: number): Account => client.object("account", `a${number}`) as unknown as Account;
+  const recordOf = (number: number) => ({
+    type: "account",
+    key: `a${number}`,
+    state: { count: 0, text: textOf(number) },
+  });
+  return {
+    create: (numbers) => client.import(numbers.map(recordOf)),
+    raise: (number) => at(number).raise(),
+    read: (number) => at(number).read(),
+  };
+}
+
+export async function openPairs({ control, hosts }: LocalCluster, defer: Defer): Promise<LargeStore> {
+  const shardIds = await eventually("the shards", () => control.createShards(KV_SHARDS, { app: "kv-disk", key: "a" }));
+  await control.waitForShards(shardIds, PATIENT);
+  const registry = await ShardRegistry.open(hosts.map(({ apiAddress }) => apiAddress));
+  const client = new ShardClient(registry);
+  defer(() => registry.close());
+  defer(() => client.close());
+  const at = (number: number): KvClient => new KvClient(client, shardIds[number % KV_SHARDS] ?? assert.fail());
+  const put = (number: number, count: number) => at(number).put(`a${number}`, `${count}:${textOf(number)}`);
+  // Without a session, the death of a leader leaves the outcome unknown. The caller may repeat a put, and does so once.
+  const raise: LargeStore["raise"] = (number, count) =>
+    put(number, count).catch((error: unknown) => {
+      if (!isOpError(error) || error.outcome !== "unknown" || error.code === "DL_ERR_TIMEOUT") throw error;
+      return put(number, count);
+    });
+  return {
+    create: (numbers) => Promise.all(numbers.map((number) => raise(number, 0))),
+    raise,
+    async read(number) {
+      const [count, text = ""] = (await at(number).getText(`a${number}`))?.split(":") ?? [];
+      return [Number(count), crc32(text)];
+    },
+  };
+}
