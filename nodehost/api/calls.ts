@@ -193,6 +193,14 @@ export class Calls {
     return this.lookup(state.shardId, query);
   }
 
+  /**
+   * Await it before a query, so that the event loop does not wait for the disk. Undefined if there is no need. It comes
+   * before the read index, because the replica may be restarted with an older state during the wait.
+   */
+  prefetch(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
+    return this.#find(shardId)?.rsm.prefetch?.(query);
+  }
+
   /** Queries the state machine as it is. */
   lookup(shardId: ShardId, query: unknown): unknown {
     const { rsm } = this.running(shardId);

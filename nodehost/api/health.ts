@@ -46,6 +46,8 @@ export class Health {
     this.#set("drumline_replicas_stalled", "Replicas that run, but are stalled, slow or stuck", troubled);
     const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
     this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
+    const unchecked = sum(({ rsm }) => Number(rsm.isUnchecked === true));
+    this.#set("drumline_replicas_unchecked", "Replicas on disk whose check after a crash has not ended", unchecked);
     const causes = replicas.map(({ refusal }) => refusal?.cause);
     for (const cause of REFUSAL_CAUSES) {
       const count = causes.filter((one) => one === cause).length;

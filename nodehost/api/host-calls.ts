@@ -529,9 +529,16 @@ export abstract class HostCalls {
    * `maxAgeMs` the answer may lack the latest writes.
    */
   async syncRead(shardId: ShardId, query: unknown, options?: ReadOptions): Promise<unknown> {
+    const cold = this.prefetchQuery(shardId, query);
+    if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
     await completed(request);
     return this.calls.readLocal(request, query);
+  }
+
+  /** See `Calls.prefetch`. @internal */
+  prefetchQuery(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
+    return this.calls.prefetch(shardId, query);
   }
 
   /** Queries the local state machine without a read point. The result may be arbitrarily old. */

@@ -82,6 +82,7 @@ export function replicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoO
     fault: replica.fault,
     waiting: replica.waiting,
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
+    ...(replica.rsm.isUnchecked === true && { unchecked: true }),
   };
   const { refusal } = replica;
   const trouble = replica.working ? replica.trouble : undefined;

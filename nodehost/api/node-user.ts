@@ -57,6 +57,8 @@ export class NodeUser {
 
   /** Like `NodeHost.syncRead`. */
   async syncRead(query: unknown, options?: CallOptions): Promise<unknown> {
+    const cold = this.#calls.prefetch(this.shardId, query);
+    if (cold !== undefined) await cold;
     const request = this.readIndex(options);
     await completed(request);
     return this.readLocalNode(request, query);

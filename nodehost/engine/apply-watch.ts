@@ -3,8 +3,10 @@
  * notice them, because their cores go on sending heartbeats and acknowledging entries. Needs no master.
  *
  * A replica that stands at an entry, or is often late, asks the other voters how far they are (applying/diagnosis.ts compares).
- * So does one whose state machine is damaged (applying/damage-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
+ * So does one whose state machine is damaged (applying/damage-case.ts), or not checked yet after a crash
+ * (applying/unchecked-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
  */
+
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
 import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
@@ -12,6 +14,7 @@ import type { Damage } from "../rsm/index.js";
 import type { Hello } from "../transport/port.js";
 import { DamageCase } from "./applying/damage-case.js";
 import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
+import { UncheckedCase } from "./applying/unchecked-case.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
 const LOOK_MS = 500;
@@ -28,6 +31,7 @@ interface Case {
   readonly diagnosis: Diagnosis;
   /** Takes the place of the diagnosis once the state machine is damaged. */
   damaged?: DamageCase;
+  unchecked?: UncheckedCase | undefined;
   nextHandOverMs: TimeMs;
 }
 
@@ -72,7 +76,7 @@ export class ApplyWatch {
       type: HostMessageType.ApplyResp,
       applied: replica.rsm.applied,
       delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
-      mayLead: isFit && !isShy,
+      mayLead: isFit && !isShy && replica.rsm.isUnchecked !== true,
     });
     transport.flush();
   }
@@ -82,12 +86,15 @@ export class ApplyWatch {
     const { voters, lineage } = replica.raft.membership;
     if (!voters.has(answer.from) || answer.lineage !== lineage) return;
     const open = this.#cases.get(replica);
-    (open?.damaged ?? open?.diagnosis)?.onAnswer(answer.from, answer, this.#runningMs(this.#ports.env.now()));
+    const runningMs = this.#runningMs(this.#ports.env.now());
+    (open?.damaged ?? open?.diagnosis)?.onAnswer(answer.from, answer, runningMs);
+    open?.unchecked?.onAnswer(answer.from, answer, runningMs);
   }
 
   /** Returns true if it has sent questions. */
   #look(replica: Replica, open: Case, nowMs: TimeMs): boolean {
     const { diagnosis } = open;
+    this.#pollUnchecked(replica, open, nowMs);
     if (!replica.serving) {
       this.#cases.delete(replica);
       return false;
@@ -108,9 +115,26 @@ export class ApplyWatch {
     }
     if (kind !== undefined && symptoms.isLeader && nowMs >= open.nextHandOverMs)
       this.#handOver(replica, open, symptoms);
-    if (diagnosis.needsEvidence) this.#ask(replica);
+    const asks = diagnosis.needsEvidence || open.unchecked !== undefined;
+    if (asks) this.#ask(replica);
     else if (!isSuspect(replica, nowMs)) this.#cases.delete(replica);
-    return diagnosis.needsEvidence;
+    return asks;
+  }
+
+  #pollUnchecked(replica: Replica, open: Case, nowMs: TimeMs): void {
+    const { rsm } = replica;
+    const lasts = (): boolean => replica.serving && rsm.isUnchecked === true;
+    open.unchecked = lasts() ? (open.unchecked ?? new UncheckedCase(rsm.applied)) : undefined;
+    const successors = open.unchecked?.poll(rsm.applied, this.#runningMs(nowMs)) ?? [];
+    replica.deferToChecked(successors.length > 0);
+    if (successors.length === 0 || replica.raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
+    open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
+    this.#ports.handovers.begin(replica, {
+      lasts,
+      successors,
+      stepsDown: false,
+      what: "is not checked yet after a crash",
+    });
   }
 
   #lookAtDamage(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
@@ -185,7 +209,12 @@ export class ApplyWatch {
 }
 
 function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
-  return raft.commit > rsm.applied || rsm.damage !== undefined || applyDelay?.isOftenLate(nowMs) === true;
+  return (
+    raft.commit > rsm.applied ||
+    rsm.damage !== undefined ||
+    rsm.isUnchecked === true ||
+    applyDelay?.isOftenLate(nowMs) === true
+  );
 }
 
 function symptomsOf({ raft, rsm, applyDelay, lacksRoom }: Replica, nowMs: TimeMs): Symptoms {

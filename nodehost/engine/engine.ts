@@ -11,6 +11,7 @@ import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder } from "../../shared/raft/block.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
+import { ChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
@@ -67,6 +68,8 @@ export class Engine {
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: Capacity;
   readonly slicer: Slicer;
+  /** Is told of each replica that has started. */
+  onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
   readonly #slowDisk: SlowDisk;
@@ -140,6 +143,7 @@ export class Engine {
       hosts: this.hosts,
       leaderless: this.#leaderless,
       slicer: this.slicer,
+      diskChanges: new ChangeBudget(),
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
@@ -225,6 +229,7 @@ export class Engine {
         this.capacity.heap.started(replica);
         this.#peers.started(replica, found, isFirst);
         this.#turns.add(replica);
+        this.onStarted?.(replica);
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {

@@ -29,6 +29,8 @@ export interface Cause {
   readonly successors: readonly ReplicaId[];
   /** Steps down if a transfer does not succeed, as when the leader has a membership change left to apply. */
   readonly stepsDown: boolean;
+  /** For the log, after "the leader". Default: "does not keep up". */
+  readonly what?: string;
 }
 
 interface Attempts {
@@ -91,7 +93,11 @@ export class Handovers {
     attempts.triedMs = nowMs;
     replica.ready();
     if (cause === undefined) this.#logger.debug({ shardId, target }, "no room for entries: leadership is handed over");
-    else this.#logger.warn({ shardId, target }, "the leader does not keep up: leadership is handed over");
+    else
+      this.#logger.warn(
+        { shardId, target },
+        `the leader ${cause.what ?? "does not keep up"}: leadership is handed over`,
+      );
     return true;
   }
 

@@ -92,6 +92,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
   #isDrained = false;
+  #defersToChecked = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
@@ -196,7 +197,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   get avoidsLeadership(): boolean {
-    return this.#isDrained || this.isStalled || this.yields || this.trouble?.kind === "slow";
+    return this.#isDrained || this.#defersToChecked || this.isStalled || this.yields || this.trouble?.kind === "slow";
   }
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
@@ -252,6 +253,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   setDrained(isDrained: boolean): void {
     this.#isDrained = isDrained;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
+  }
+
+  /** On while its data waits for the check after a crash, and a voter with checked data can lead. */
+  deferToChecked(isOn: boolean): void {
+    if (isOn === this.#defersToChecked || !this.working) return;
+    this.#defersToChecked = isOn;
+    this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
+    this.ready();
   }
 
   /** A stall ends the open requests of remote callers, so that they turn to another replica. */

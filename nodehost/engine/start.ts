@@ -174,7 +174,8 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
   const membership = found.bootstrap.initial;
   const witness = { shardId, replicaId, incarnation, membership, sink, crc32, now };
   if (machine === undefined) return new WitnessRsm(witness);
-  if (machine.kind === "onDisk") machine.machine.useHostEnv?.({ logger: ports.env.logger.child({ shardId }), now });
+  if (machine.kind === "onDisk")
+    machine.machine.useHostEnv?.({ logger: ports.env.logger.child({ shardId }), now, changes: ports.diskChanges });
   return new Rsm({
     shardId,
     replicaId,

@@ -134,9 +134,11 @@ export class DataCalls {
     const { consistency, timeoutMs, maxAgeMs } = request;
     const shardId = request.shardId ?? 0;
     const options = maxAgeMs ? { maxAgeMs, ...callOptions(timeoutMs, limit) } : callOptions(timeoutMs, limit);
+    const query = request.query ?? NOTHING;
+    const cold = this.#host.prefetchQuery(shardId, query);
+    if (cold !== undefined) await cold;
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
     if (state !== undefined) completedOf(await state.completed);
-    const query = request.query ?? NOTHING;
     const find = () =>
       state === undefined ? this.#host.staleRead(shardId, query) : this.#host.readLocalNode(state, query);
     try {

@@ -14,6 +14,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { findDeployment } from "../agent/find-deployment.js";
+import { CrashCheck } from "../api/crash-check.js";
 import { DataCheck } from "../api/data-check.js";
 import { DataReader } from "../api/data-reader.js";
 import { EventHub } from "../api/event-hub.js";
@@ -133,7 +134,12 @@ function checkData(
   const intervalMs = dataCheckIntervalMs ?? (simulated === undefined ? LIMITS.dataCheckIntervalMs : 0);
   const reader = new DataReader(env, snapshots, engine.slicer);
   const check = new DataCheck({ env, files, dataDir, engine, reader, intervalMs });
-  cleanup.add("check of the data", async () => void (await Promise.all([check.close(), reader.close()])));
+  const afterCrash = new CrashCheck(env, reader);
+  engine.onStarted = (replica) => afterCrash.started(replica);
+  cleanup.add("check of the data", async () => {
+    afterCrash.close();
+    await Promise.all([check.close(), reader.close()]);
+  });
   return reader;
 }
 

@@ -12,8 +12,7 @@ export interface Machines {
 }
 
 export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, cacheBytes: number): Machines {
-  const cache = new SlotCache(cacheBytes);
-  // The host sets its budget, by the room in the heap.
+  const cache = new SlotCache(cacheBytes, cacheBytes);
   const decoded = new SlotCache(LIMITS.objectCacheBytes);
   // Files that were copied at the same time would need room for all their copies.
   const inTurn = oneAtATime();

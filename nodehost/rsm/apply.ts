@@ -33,6 +33,8 @@ import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
 
 const BATCH_ENTRIES_MAX = 256;
 const BATCH_BYTES_MAX = 1024 * 1024;
+/** A prefetch decodes its entries in one step. */
+const PREFETCH_BYTES_MAX = 128 * 1024;
 /** Weight of the newest batch in the moving average of the cost per entry. */
 const COST_WEIGHT = 0.3;
 type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
@@ -57,6 +59,8 @@ export class Applier {
   #updating: Promise<void> | undefined;
   /** The last entry of the newest asynchronous batch. */
   #batchEnd: Index = 0;
+  /** The last entry whose records an on-disk machine was asked to prefetch. */
+  #prefetched: Index = 0;
   #stopped = false;
   /** Estimated cost of one entry, to cut batches that would exceed the budget. */
   #entryCostMs = 0;
@@ -161,6 +165,8 @@ export class Applier {
    * Entries with a session are applied one at a time: each must update the session table before the next is checked.
    */
   #application(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
+    const prefetch = this.disk && this.#prefetch(entry);
+    if (prefetch !== undefined) return prefetch;
     if (entry.session === undefined) return this.#updateUnlessHeld(entry, deadline);
     const verdict = this.sessions.begin(entry.session, entry.index);
     if (verdict.kind === "apply") return this.#updateUnlessHeld(entry, deadline);
@@ -173,6 +179,28 @@ export class Applier {
       else sink.onRejected(entry.key.sequence, entry.index, verdict.code);
     }
     return undefined;
+  }
+
+  /** Counts as an update in flight, but leaves the entries in the queue, so that they are applied within a time budget. */
+  #prefetch({ index }: Entry): Promise<void> | undefined {
+    const { kind, machine } = this.#options.machine;
+    if (kind !== "onDisk" || index <= this.#prefetched || this.disk?.holds(index) || machine.isPageCacheCold !== true)
+      return undefined;
+    const entries: Entry[] = [];
+    for (let bytes = 0; entries.length < BATCH_ENTRIES_MAX && bytes < PREFETCH_BYTES_MAX; ) {
+      if (this.#queue.peek()?.type !== EntryType.Application) break;
+      const entry = this.#queue.take();
+      entries.push(entry);
+      bytes += entry.cmd.length;
+      this.#prefetched = entry.index;
+    }
+    this.#queue.putBack(entries);
+    this.#batchEnd = this.#prefetched;
+    // After an error, the update meets the same problem.
+    const end = (): void => {
+      this.#updating = undefined;
+    };
+    return attempt(() => machine.prefetchEntries?.(entries))?.then(end, end);
   }
 
   #updateUnlessHeld(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
@@ -232,7 +260,7 @@ export class Applier {
       bytes += entry.cmd.length;
       entries.push(entry);
       this.#queue.skip();
-      if (entry.session !== undefined) break;
+      if (entry.session !== undefined || entry.index === this.#prefetched) break;
     }
     return entries;
   }

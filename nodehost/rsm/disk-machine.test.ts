@@ -260,3 +260,23 @@ test("lost results stay lost through a snapshot and a stream, and differ from ke
     assert.equal(rig.machine.lookup(), "a b");
   }
 });
+
+test("entries wait for their prefetch, and are applied once even if it fails", async () => {
+  const rig = await started();
+  const asked: number[][] = [];
+  let fail: (error: Error) => void = assert.fail;
+  const prefetchEntries = (entries: readonly { readonly index: number }[]) => {
+    if (asked.push(entries.map(({ index }) => index)) > 1) throw new Error("at once");
+    return new Promise((_, reject) => {
+      fail = reject;
+    });
+  };
+  Object.assign(rig.machine, { isPageCacheCold: true, prefetchEntries });
+  const applied = apply(rig, [block(1, [{ cmd: "a" }, { cmd: "b" }])]);
+  await settle();
+  rig.rsm.enqueue([block(3, [{ cmd: "c" }])]);
+  assert.equal(rig.rsm.applied, 0);
+  fail(new Error("later"));
+  await applied;
+  assert.deepEqual([asked, rig.rsm.applied], [[[1, 2], [3]], 3]);
+});

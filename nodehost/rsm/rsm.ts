@@ -114,6 +114,11 @@ export class Rsm implements ReplicaStateMachine {
     return this.#applier.isHalted;
   }
 
+  get isUnchecked(): boolean {
+    const { kind, machine } = this.#options.machine;
+    return kind === "onDisk" && machine.awaitsDataCheck === true && this.damage === undefined;
+  }
+
   get updatingTo(): Index {
     return this.#applier.updatingTo;
   }
@@ -173,6 +178,12 @@ export class Rsm implements ReplicaStateMachine {
     this.#throwFailure();
     if (this.#closing !== undefined) return "idle";
     return this.#applier.updating ?? this.#jobs.held() ?? this.#applier.run(budgetMs);
+  }
+
+  prefetch(query: unknown): Promise<unknown> | undefined {
+    const { kind, machine } = this.#options.machine;
+    const isDue = kind === "onDisk" && this.damage === undefined && machine.isPageCacheCold === true;
+    return isDue ? machine.prefetchQuery?.(query) : undefined;
   }
 
   lookup(query: unknown): unknown {

@@ -11,6 +11,7 @@
 
 import type { Env } from "../../shared/env/env.js";
 import type { OpError } from "../../shared/errors.js";
+import type { ChangeBudget } from "../../shared/types/change-budget.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -181,13 +182,26 @@ export interface OnDiskStateMachine {
   readonly lost?: Promise<void>;
   /** As in ConcurrentStateMachine. @internal */
   readonly pieceBytes?: number;
-  /** Called before `open`, so that Drumline's own machines can log a long start. @internal */
-  useHostEnv?(env: Pick<Env, "logger" | "now">): void;
+  /** Called before `open`, for Drumline's own machines. @internal */
+  useHostEnv?(env: DiskHostEnv): void;
+  /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */
+  readonly isPageCacheCold?: boolean;
+  /** Reads on other threads what `update` will need. Undefined if there is nothing to wait for. @internal */
+  prefetchEntries?(entries: readonly SmEntry[]): Promise<unknown> | undefined;
+  /** The same for `lookup`. Never rejects. @internal */
+  prefetchQuery?(query: unknown): Promise<unknown> | undefined;
+  /** True from a start after a crash, until its `CHECK_DATA` has passed. @internal */
+  readonly awaitsDataCheck?: boolean;
   /**
    * Called after `open`, for a machine that is also read without `lookup`. It calls `report` with the error of each read
    * that meets damage, and throws the returned error instead. @internal
    */
   reportDamageTo?(report: (error: OpError) => OpError): void;
+}
+
+/** What a host gives Drumline's own machines on disk. Such a host also checks their data after a crash. @internal */
+export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
+  readonly changes?: ChangeBudget;
 }
 
 /** The disk space of an on-disk machine. */

@@ -185,6 +185,10 @@ export interface ReplicaStateMachine {
    * DL_ERR_SYSTEM_BUSY while another stream is open. `isUrgent`: callers wait for the end of the stream.
    */
   streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
+  /** Resolves when `lookup` of this query will not wait for the disk. Undefined if that is likely already. */
+  prefetch?(query: unknown): Promise<unknown> | undefined;
+  /** True while the data of an on-disk machine waits for its check after a crash. */
+  readonly isUnchecked?: boolean;
   /**
    * Replaces the whole state by a stored snapshot; `applied` is then `meta.index`. Drops enqueued entries up to that
    * index. Retries while the disk is full, if `RsmOptions.wait` is given.
@@ -249,3 +253,5 @@ export interface SnapshotStore {
   removeOrphans(recorded: ReadonlyMap<string, SnapshotMeta>): Promise<void>;
   removeAll(shardId: ShardId, replicaId: ReplicaId): Promise<void>;
 }
+
+export { FirstResults } from "./results.js";

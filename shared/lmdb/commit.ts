@@ -11,6 +11,7 @@ import { constants } from "node:os";
 import { join } from "node:path";
 import { isDiskFull, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
+import type { UseMark } from "./use-mark.js";
 
 /**
  * A commit that a full disk interrupts fails with EIO. If a file of this size cannot be written either, the disk is
@@ -27,11 +28,13 @@ const NEW_ROOM_BYTES = 64 * 1024;
  */
 export class LmdbWriter {
   readonly #directory: string;
+  readonly #mark: Pick<UseMark, "onCommit"> | undefined;
   #full: unknown;
   /** Commits that were asked for since the disk is full. */
   #asked = 0;
 
-  constructor(directory: string) {
+  constructor(directory: string, mark?: Pick<UseMark, "onCommit">) {
+    this.#mark = mark;
     this.#directory = directory;
   }
 
@@ -43,7 +46,9 @@ export class LmdbWriter {
       if (!isDue && (await isDiskFullAt(this.#directory, NEW_ROOM_BYTES))) throw this.#full;
     }
     try {
+      this.#mark?.onCommit("running");
       await commitLmdb(this.#directory, begin);
+      this.#mark?.onCommit("done");
       this.#full = undefined;
       this.#asked = 0;
     } catch (error) {

@@ -4,5 +4,7 @@ export { checkAsChild, type RecordChecker } from "./live-reader.js";
 export { isSystemFailure, openLmdb, POOLED_VALUES } from "./open.js";
 export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";
+export { Prefetcher } from "./prefetch.js";
+export { withReadAhead } from "./read-ahead.js";
 export { isMostlyFree, type LmdbRewrite, pagesOf, usedBytesOf } from "./rewrite.js";
 export { walkLmdb } from "./walk.js";

@@ -21,6 +21,8 @@ export interface LiveCheck {
   readonly directory: string;
   /** A module that calls `checkAsChild`. */
   readonly program: URL;
+  /** Compares counts and sums even under writes. The file reuses no pages meanwhile. */
+  readonly isWhole?: boolean;
   readonly signal: AbortSignal;
 }
 
@@ -53,9 +55,9 @@ async function run(check: LiveCheck, env: NodeJS.ProcessEnv): Promise<Walked> {
 }
 
 /** A large file takes long, so the time limit counts from the child's last sign of progress. */
-function runChild({ directory, program, signal }: LiveCheck, env: NodeJS.ProcessEnv): Promise<Walked> {
+function runChild({ directory, program, isWhole, signal }: LiveCheck, env: NodeJS.ProcessEnv): Promise<Walked> {
   return new Promise((resolve, reject) => {
-    const args = [fileURLToPath(program), directory];
+    const args = [fileURLToPath(program), directory, isWhole ? "whole" : "sliced"];
     const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe"], windowsHide: true });
     const kill = (): void => void child.kill("SIGKILL");
     const silence = setTimeout(kill, LIMITS.lmdbWalkMs);

@@ -3,7 +3,8 @@
  * how far it got (walk-steps.ts), with a dot for each slice, and on stderr what stopped it.
  *
  * Invariant: LMDB reuses no page that an open reader may need. So a transaction ends with the first slice that finds it
- * more than `COMMITS_MAX` commits old, and the next one goes on at the following key.
+ * more than `COMMITS_MAX` commits old, and the next one goes on at the following key. Only the check after a crash
+ * keeps one transaction to its end, because it must compare the totals.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -35,7 +36,7 @@ const UNCOPIED = {
   decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
 };
 
-/** The whole program of a child. Its argument is the directory. */
+/** The whole program of a child. Arguments: the directory, and "whole" or "sliced". */
 export function checkAsChild(checker: RecordChecker): never {
   const directory = process.argv[2] ?? "";
   try {
@@ -45,7 +46,7 @@ export function checkAsChild(checker: RecordChecker): never {
     accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
     writeSync(STDOUT, WalkStep.Begun);
     const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
-    readRecords(db, checker, pace);
+    readRecords(db, checker, pace, process.argv[3] === "whole" ? Number.POSITIVE_INFINITY : COMMITS_MAX);
     writeSync(STDOUT, WalkStep.Sound);
   } catch (error) {
     writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
@@ -71,7 +72,7 @@ function pace(bytes: number, tookMs: number): void {
 }
 
 /** `afterSlice` may block. */
-export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof pace): void {
+export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof pace, commitsMax = COMMITS_MAX): void {
   const commits = (): number => (db.getStats() as { readonly lastTxnId: number }).lastTxnId;
   let begunAt = commits();
   db.resetReadTxn();
@@ -84,7 +85,7 @@ export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof p
       if (slice === undefined) break;
       last = slice.last;
       afterSlice(slice.bytes, performance.now() - beganMs);
-      if (commits() - begunAt <= COMMITS_MAX) continue;
+      if (commits() - begunAt <= commitsMax) continue;
       begunAt = commits();
       transaction.done();
       db.resetReadTxn();

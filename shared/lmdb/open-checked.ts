@@ -1,17 +1,24 @@
 /**
- * Opens the LMDB of a state machine, and verifies it first after a crash. The file `in-use` exists while it is open. If
- * it exists at the start, the last process ended abnormally, perhaps because damaged pages crashed it. Then a child
- * process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop. A file that
- * is mostly free is rewritten (rewrite.ts).
+ * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have been its cause. If use-mark.ts says
+ * so, a child process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop. After
+ * any other crash the host checks the file while it is in use. A file that is mostly free is rewritten (rewrite.ts).
  */
+
+import { channel } from "node:diagnostics_channel";
 import { existsSync } from "node:fs";
-import { open as openFile, rm, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
+import { isOpError } from "../errors.js";
 import { checkLiveLmdb } from "./live-check.js";
 import { type Coding, openLmdb } from "./open.js";
+import { watchPageFaults } from "./prefetch.js";
 import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
+import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
+
+/** For deploy/command.cjs. Only the command may change the flags of its process. */
+const OPENED = channel("drumline:disk-store-opened");
 
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
@@ -22,9 +29,17 @@ export interface CheckedLmdb {
   readonly file: string;
   /** Size of the file when it was opened. */
   readonly bytes: number;
-  /** The last process did not close it, so the caller should compare the content with its stored sums. */
+  /** It is checked before its use, so the caller should compare the content with its stored sums. */
   readonly isUnclean: boolean;
-  /** Reads all records while it stays in use; see live-check.ts. Absent on a simulated disk. */
+  /** For `withReadAhead`. This and the other optional members are absent on a simulated disk. */
+  readonly mappedFile?: string;
+  /** For its `LmdbWriter`. */
+  readonly mark?: UseMark;
+  /** True while reads are likely to wait for the disk. */
+  isCold?(): boolean;
+  /** True from a start after a crash, until `check` has passed. */
+  isUnchecked?(): boolean;
+  /** Reads all records while it stays in use; see live-check.ts. */
   check?(program: URL, signal: AbortSignal): Promise<void>;
   /** Ends a check first. */
   close(): Promise<void>;
@@ -36,6 +51,8 @@ export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortS
 export interface OpenOptions extends RewriteOptions {
   readonly inTurn?: RewriteQueue | undefined;
   readonly coding?: Coding;
+  /** The caller runs `check` soon if the file `isUnchecked`. Default: after a crash, the file is checked first. */
+  readonly checksLater?: boolean;
 }
 
 /** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
@@ -46,24 +63,26 @@ export async function openCheckedLmdb<T>(
 ): Promise<T> {
   const { inTurn = (rewrite) => rewrite(), signal } = options;
   const file = join(directory, "data.mdb");
-  const mark = join(directory, "in-use");
-  const isUnclean = existsSync(mark);
+  const mark = new UseMark(directory);
+  const isUnchecked = mark.found === "trusted" && options.checksLater === true;
+  const isUnclean = mark.found !== "closed" && !isUnchecked;
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
   await removeCopy(directory);
   if (isUnclean && bytes > 0) await walkLmdb(directory);
   // The first reads may already crash this process, and the next start must know.
-  if (bytes > 0) await markInUse(directory, mark);
-  const open = () => openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", ...options.coding });
+  if (bytes > 0) await mark.create();
+  const open = () =>
+    openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", noReadAhead: true, ...options.coding });
   const found = await open();
   const rewrite = isMostlyFree(found, bytes)
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();
-  const checks = new Checks(db, directory);
+  const checks = new Checks(db, directory, mark, isUnchecked);
   const close = async (): Promise<void> => {
     await checks.close();
     await db.close();
-    await rm(mark, { force: true });
+    await mark.close(checks.isDue);
   };
   try {
     const result = await read({
@@ -73,10 +92,16 @@ export async function openCheckedLmdb<T>(
       file,
       bytes,
       isUnclean,
+      mappedFile: file,
+      mark,
+      isCold: watchPageFaults(bytes > 0),
+      isUnchecked: () => checks.isDue,
       check: (program, signal) => checks.run(program, signal),
       close,
     });
-    if (bytes === 0) await markInUse(directory, mark);
+    if (bytes === 0) await mark.create();
+    mark.setSound(!isUnchecked);
+    OPENED.publish({ directory });
     return result;
   } catch (error) {
     await db.close();
@@ -86,12 +111,17 @@ export async function openCheckedLmdb<T>(
 
 /** The checks in progress. The file may be removed or replaced after `close`, so no child may outlive it. */
 class Checks {
+  /** No check has passed since the crash. */
+  isDue: boolean;
+  readonly #mark: UseMark;
   readonly #db: RootDatabase<Buffer, Buffer>;
   readonly #directory: string;
   readonly #running = new Map<AbortController, Promise<void>>();
   #isClosed = false;
 
-  constructor(db: RootDatabase<Buffer, Buffer>, directory: string) {
+  constructor(db: RootDatabase<Buffer, Buffer>, directory: string, mark: UseMark, isDue: boolean) {
+    this.isDue = isDue;
+    this.#mark = mark;
     this.#db = db;
     this.#directory = directory;
   }
@@ -101,10 +131,21 @@ class Checks {
     const abort = (): void => cancel.abort();
     if (this.#isClosed || signal.aborted) abort();
     signal.addEventListener("abort", abort);
-    const running = checkLiveLmdb({ db: this.#db, directory: this.#directory, program, signal: cancel.signal });
+    const running = checkLiveLmdb({
+      db: this.#db,
+      directory: this.#directory,
+      program,
+      isWhole: this.isDue,
+      signal: cancel.signal,
+    });
     this.#running.set(cancel, running);
     try {
       await running;
+      this.isDue = false;
+      this.#mark.setSound(true);
+    } catch (error) {
+      if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#mark.setSound(false);
+      throw error;
     } finally {
       this.#running.delete(cancel);
       signal.removeEventListener("abort", abort);
@@ -115,20 +156,5 @@ class Checks {
     this.#isClosed = true;
     for (const cancel of this.#running.keys()) cancel.abort();
     await Promise.allSettled(this.#running.values());
-  }
-}
-
-/** Must be durable before the first change is written, because a power loss can damage pages too. */
-async function markInUse(directory: string, mark: string): Promise<void> {
-  for (const [path, flags] of [
-    [mark, "w"],
-    [directory, "r"],
-  ] as const) {
-    const file = await openFile(path, flags);
-    try {
-      await file.sync();
-    } finally {
-      await file.close();
-    }
   }
 }

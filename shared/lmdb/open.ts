@@ -63,7 +63,10 @@ export const POOLED_VALUES: Coding = {
 };
 
 /** Rejects with DL_ERR_DISK_FULL, or with the original error. */
-export async function openLmdb<V, K extends Key>(directory: string, options: Coding = {}): Promise<RootDatabase<V, K>> {
+export async function openLmdb<V, K extends Key>(
+  directory: string,
+  options: Coding & { readonly noReadAhead?: boolean } = {},
+): Promise<RootDatabase<V, K>> {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     await allocateLock(join(directory, "lock.mdb"));

@@ -5,6 +5,7 @@
  * Invariant: the old file is only read, and is replaced in one rename when the copy is durable and has all records. So
  * a crash at any step leaves one of the two, with the same content.
  */
+
 import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
@@ -13,6 +14,7 @@ import { errorText } from "../errors.js";
 import { diskSpace } from "../files/real-files.js";
 import { commitLmdb } from "./commit.js";
 import { openLmdb } from "./open.js";
+import { withReadAhead } from "./read-ahead.js";
 
 type Db = RootDatabase<Buffer, Buffer>;
 
@@ -130,17 +132,20 @@ async function copyRecords(
   const place = join(directory, COPY);
   const copy = await openLmdb<Buffer, Buffer>(place, KEYS);
   try {
-    for (const batch of batchesOf(db)) {
-      signal?.throwIfAborted();
-      const append = (): void => {
-        // Appending fills each page, where inserting would leave it half empty.
-        for (const { key, value } of batch) copy.putSync(key, value, { append: true });
-      };
-      await commitLmdb(place, () => copy.transaction(append));
-      if (env === undefined || env.now() - loggedMs < PROGRESS_MS) continue;
-      loggedMs = env.now();
-      env.logger.info({ copied: countOf(copy), records: countOf(db) }, "still rewriting the file of a shard");
-    }
+    await withReadAhead(join(directory, FILE), async (pass) => {
+      for (const batch of batchesOf(db)) {
+        signal?.throwIfAborted();
+        const append = (): void => {
+          // Appending fills each page, where inserting would leave it half empty.
+          for (const { key, value } of batch) copy.putSync(key, value, { append: true });
+        };
+        await commitLmdb(place, () => copy.transaction(append));
+        await pass(countOf(copy));
+        if (env === undefined || env.now() - loggedMs < PROGRESS_MS) continue;
+        loggedMs = env.now();
+        env.logger.info({ copied: countOf(copy), records: countOf(db) }, "still rewriting the file of a shard");
+      }
+    });
     const [found, expected] = [countOf(copy), countOf(db)];
     if (found !== expected) throw new Error(`the copy has ${found} records, expected ${expected}`);
   } finally {

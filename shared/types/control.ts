@@ -54,6 +54,8 @@ export interface ClusterInfo {
   readonly split?: SplitReport | undefined;
   /** Set while the replica refuses writes for lack of disk or memory. Hosts before 0.7 do not report it. */
   readonly refusal?: WriteRefusal | undefined;
+  /** Set from a start after a crash, until its data on disk is checked. It leads only if no checked voter can. */
+  readonly unchecked?: boolean | undefined;
 }
 
 /** The index is the number in messages and in the state of a shard: append only. */

@@ -36,6 +36,8 @@ export interface MemoryUse {
 export interface DecodedCache {
   readonly bytes: number;
   bytesMax: number;
+  /** The application's limit for `bytesMax`. Default: none. */
+  readonly boundBytes?: number;
   /** To be called ten times a second. */
   tidy(): void;
 }
@@ -57,6 +59,15 @@ export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 /** What the engine may ask a state machine in memory. The machines of applications lack the method. */
 export interface HeapUser {
   [MEMORY_USE]?(): MachineMemory;
+  readonly [DISK_CACHE]?: DecodedCache;
+}
+
+/** The property of a machine of objects on disk that has its cache. */
+export const DISK_CACHE = Symbol.for("drumline.diskCache");
+
+/** The cache of a machine of objects, with either storage. */
+export function cacheOf(machine: HeapUser | undefined): DecodedCache | undefined {
+  return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }
 
 /** For example "109 of 128 MiB", in the unit of `--max-old-space-size`. */

@@ -40,6 +40,7 @@ export function isSameBesideSums(was: ClusterInfo, row: ClusterInfo): boolean {
   return (
     was.trouble?.kind === row.trouble?.kind &&
     was.trouble?.servesOn === row.trouble?.servesOn &&
+    was.unchecked === row.unchecked &&
     was.split?.splitId === row.split?.splitId &&
     was.split?.phase === row.split?.phase &&
     was.refusal?.cause === row.refusal?.cause &&

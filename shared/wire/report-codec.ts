@@ -266,6 +266,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     load: c.load ?? null,
     trouble: c.trouble?.damage ? { ...c.trouble, damage: cut(c.trouble.damage) } : (c.trouble ?? null),
     refusal: c.refusal ?? null,
+    ...(c.unchecked === true && { unchecked: true }),
     split: c.split
       ? {
           splitId: c.split.splitId,
@@ -306,6 +307,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     ...(m.load ? { load: shardLoadFromWire(m.load) } : {}),
     ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
     ...(m.split ? { split: splitFromWire(m.split) } : {}),
+    ...(m.unchecked ? { unchecked: true } : {}),
     ...(m.refusal ? { refusal: refusalFromWire(m.refusal) } : {}),
   };
 }

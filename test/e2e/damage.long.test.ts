@@ -1,5 +1,7 @@
-/** One bit of a cold record flips on a leader, on real processes. The background check finds it, and no call fails. */
+/** The file of a leader is damaged, on real processes. A check finds that, and the replica is replaced. */
+
 import assert from "node:assert/strict";
+import { truncateSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -52,37 +54,52 @@ async function openObjects(t: TestContext, cluster: LocalCluster): Promise<Data>
   };
 }
 
+/** A shard whose leader has the cold record in its `file`. */
+async function prepare(t: TestContext, hosts: number, open: typeof openKv, interval: string) {
+  const module = fileURLToPath(new URL("kit-rooms-app.js", import.meta.url));
+  const hostFlags = () => [
+    "--data-check-interval",
+    interval,
+    ...(open === openObjects ? ["--app-module", module] : []),
+  ];
+  const clusters: LocalCluster[] = [];
+  // Hooks run in order, so the processes end before their directory is removed.
+  t.after(() => clusters[0]?.stop());
+  const cluster = new LocalCluster({
+    directory: await tempDir(),
+    downAfterMs: 300_000,
+    fixedHostPorts: true,
+    hostFlags,
+  });
+  clusters.push(cluster);
+  await cluster.startBroker();
+  await cluster.startMasters(1);
+  await cluster.startHosts(hosts);
+  const data = await open(t, cluster);
+  await eventually("the first write", () => data.write("cold", COLD).then(() => true));
+  const shard = async () => (await cluster.control.shards())[0] ?? assert.fail();
+  const { shardId, replicas, leaderReplicaId } = await shard();
+  const leader = cluster.host(replicas.find((r) => r.replicaId === leaderReplicaId)?.hostId ?? "") ?? assert.fail();
+  const direct = new HostClient(leader.apiAddress);
+  // It writes the record to the file, and a new member needs the whole state.
+  await direct.requestSnapshot(shardId, { compactionOverhead: 1 }).finally(() => direct.close());
+  const [file = ""] = filesBelow(leader.dataDir, /machines.*data\.mdb$/);
+  const isHealed = async (): Promise<boolean> => {
+    const now = await shard();
+    return now.state === "healthy" && now.replicas.every(({ replicaId }) => replicaId !== leaderReplicaId);
+  };
+  return { cluster, data, leader, file, isHealed };
+}
+
 for (const [name, hosts, open] of [
   ["objects on disk, without a spare host", 3, openObjects],
   ["kv-disk, with a spare host", 4, openKv],
 ] as const) {
   test(`a flipped bit is found and healed: ${name}`, async (t) => {
-    const module = fileURLToPath(new URL("kit-rooms-app.js", import.meta.url));
-    const hostFlags = () => ["--data-check-interval", "5s", ...(open === openObjects ? ["--app-module", module] : [])];
-    const clusters: LocalCluster[] = [];
-    // Hooks run in order, so the processes end before their directory is removed.
-    t.after(() => clusters[0]?.stop());
-    const cluster = new LocalCluster({ directory: await tempDir(), downAfterMs: 300_000, hostFlags });
-    clusters.push(cluster);
-    await cluster.startBroker();
-    await cluster.startMasters(1);
-    await cluster.startHosts(hosts);
-    const data = await open(t, cluster);
-    await eventually("the first write", () => data.write("cold", COLD).then(() => true));
-    const shard = async () => (await cluster.control.shards())[0] ?? assert.fail();
-    const { shardId, replicas, leaderReplicaId } = await shard();
-    const leader = cluster.host(replicas.find((r) => r.replicaId === leaderReplicaId)?.hostId ?? "") ?? assert.fail();
-    const direct = new HostClient(leader.apiAddress);
-    // It writes the record to the file, and a new member needs the whole state.
-    await direct.requestSnapshot(shardId, { compactionOverhead: 1 }).finally(() => direct.close());
-    const [file = ""] = filesBelow(leader.dataDir, /machines.*data\.mdb$/);
+    const { cluster, data, file, isHealed } = await prepare(t, hosts, open, "5s");
     assert.ok(flipBitIn(file, COLD) > 0);
 
     let calls = 0;
-    const isHealed = async (): Promise<boolean> => {
-      const now = await shard();
-      return now.state === "healthy" && now.replicas.every(({ replicaId }) => replicaId !== leaderReplicaId);
-    };
     for (const endMs = Date.now() + PATIENT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
       assert.ok(Date.now() < endMs, "the replica is replaced in time");
       await data.write(`key ${++calls}`, "warm");
@@ -93,5 +110,21 @@ for (const [name, hosts, open] of [
     const { equal, findings } = await cluster.control.scrub(PATIENT);
     assert.deepEqual([equal, findings], [1, []]);
     t.diagnostic(`${2 * calls} calls`);
+  });
+
+  test(`pages that crash LMDB end a killed host only once more: ${name.split(",")[0]}`, async (t) => {
+    const { cluster, data, leader, file, isHealed } = await prepare(t, 4, open, "7d");
+    await leader.process.kill();
+    // A read of a mapped page beyond the end of its file raises SIGBUS.
+    truncateSync(file, 2 * 4_096);
+    let starts = 0;
+    for (const endMs = Date.now() + PATIENT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
+      assert.ok(Date.now() < endMs, "the replica is replaced in time");
+      if (leader.process.running) continue;
+      assert.ok(++starts <= 2, "no crash loop");
+      await cluster.restartHost(leader).catch(() => {});
+    }
+    assert.deepEqual([starts, leader.process.running], [2, true]);
+    await data.check("cold", COLD);
   });
 }

@@ -132,6 +132,7 @@ const REAL_TIME = new Map([
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
   ["shared/lmdb/live-check.ts", "waits for a real child process"],
+  ["shared/lmdb/prefetch.ts", "samples the page faults of a real process"],
   ["shared/lmdb/live-reader.ts", "is a child process that reads a real disk"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],

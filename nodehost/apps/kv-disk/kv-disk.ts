@@ -8,11 +8,15 @@
  * (pair-table.ts); the state hash equals that of `kv` with the same pairs.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
-import type { Env } from "../../../shared/env/env.js";
+import { asBytes } from "../../../shared/input/input-bytes.js";
+import { loadedPageBytes } from "../../../shared/types/change-budget.js";
 import { CHECK_DATA, ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
+import type { DiskHostEnv } from "../../rsm/state-machine.js";
+import { FirstResults } from "../../rsm/types.js";
 import type { KvOptions } from "../kv/kv.js";
-import { answerKvQuery, applyKvCommand } from "../kv/kv-commands.js";
+import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
+import { answerKvQuery, applyKvCommand, kvCharacters } from "../kv/kv-commands.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
 import { PairTable, TableView } from "./pair-table.js";
@@ -33,7 +37,7 @@ export class KvDisk implements OnDiskStateMachine {
   readonly pieceBytes = FEED_BYTES;
   readonly #directory: string;
   readonly #options: KvOptions;
-  #env: Pick<Env, "logger" | "now"> | undefined;
+  #env: DiskHostEnv | undefined;
   #table: PairTable | undefined;
   #replayBytes = 0;
 
@@ -43,22 +47,56 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  useHostEnv(env: Pick<Env, "logger" | "now">): void {
+  useHostEnv(env: DiskHostEnv): void {
     this.#env = env;
   }
 
   async open(signal?: AbortSignal): Promise<number> {
-    const table = await PairTable.open(this.#directory, { signal, env: this.#env });
+    const env = this.#env;
+    const table = await PairTable.open(this.#directory, { signal, env, checksLater: env !== undefined }, env?.changes);
     this.#table = table;
     return table.index;
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const table = this.#opened;
-    for (const { cmd } of entries) this.#replayBytes += cmd.length;
-    const results = entries.map(({ cmd }) => applyKvCommand(table, cmd, KV_DISK_KEY_BYTES_MAX));
-    const pending = table.applied(entries.at(-1)?.index ?? table.index);
+    // Only a host gives the entries again that are left over.
+    const mayStop = this.#env !== undefined;
+    const results: Result[] = mayStop ? new FirstResults() : [];
+    for (const { cmd } of entries) {
+      this.#replayBytes += cmd.length;
+      results.push(applyKvCommand(table, cmd, KV_DISK_KEY_BYTES_MAX));
+      if (mayStop && table.isFull) break;
+    }
+    const pending = table.applied(entries[results.length - 1]?.index ?? table.index);
     return pending === undefined ? results : pending.then(() => results);
+  }
+
+  /** @internal */
+  get awaitsDataCheck(): boolean {
+    return this.#table?.isUnchecked === true;
+  }
+
+  /** @internal */
+  get isPageCacheCold(): boolean {
+    return this.#table?.isCold === true;
+  }
+
+  /** @internal */
+  prefetchEntries(entries: readonly SmEntry[]): Promise<void> | undefined {
+    let last: Promise<void> | undefined;
+    for (const { cmd } of entries) {
+      const key = decodeKvCommand(cmd)?.key;
+      last = (key && this.#table?.prefetch(kvCharacters(key))) ?? last;
+    }
+    return last;
+  }
+
+  /** @internal */
+  prefetchQuery(query: unknown): Promise<void> | undefined {
+    const bytes = asBytes(query);
+    const decoded = bytes && decodeKvQuery(bytes);
+    return decoded?.op === "get" ? this.#table?.prefetch(kvCharacters(decoded.key)) : undefined;
   }
 
   /** @internal */
@@ -94,7 +132,10 @@ export class KvDisk implements OnDiskStateMachine {
     try {
       signal.throwIfAborted();
       await sink.write(new ByteWriter(HEAD_BYTES).u32(MAGIC).u64(prepared.index).finish());
-      await writeKvSnapshot(prepared, sink, { signal, giveWay: this.#options.giveWay, isOpen: () => true });
+      const options = { signal, giveWay: this.#options.giveWay, isOpen: () => true };
+      await prepared.scan((pass) =>
+        writeKvSnapshot(prepared, { write: (bytes) => sink.write(bytes).then(pass) }, options),
+      );
     } finally {
       prepared.close();
     }
@@ -111,7 +152,8 @@ export class KvDisk implements OnDiskStateMachine {
       for (let at = 0; at < body.length; at += FEED_BYTES) {
         signal.throwIfAborted();
         decoder.feed(body.subarray(at, at + FEED_BYTES));
-        if (waiting.bytes >= REPLACE_BYTES) await table.replace(waiting.takeAll());
+        if (waiting.bytes >= REPLACE_BYTES || table.fillsShare(waiting.bytes, waiting.pageBytes))
+          await table.replace(waiting.takeAll());
         await this.#options.giveWay?.();
       }
     }
@@ -140,16 +182,19 @@ export class KvDisk implements OnDiskStateMachine {
 class WaitingPairs {
   #pairs: { readonly key: string; readonly value: Buffer }[] = [];
   bytes = 0;
+  pageBytes = 0;
 
   add(key: string, value: Buffer): void {
     this.#pairs.push({ key, value: Buffer.from(value) });
     this.bytes += key.length + value.length;
+    this.pageBytes += loadedPageBytes(key.length, value.length);
   }
 
   takeAll(): readonly { readonly key: string; readonly value: Buffer }[] {
     const pairs = this.#pairs;
     this.#pairs = [];
     this.bytes = 0;
+    this.pageBytes = 0;
     return pairs;
   }
 }

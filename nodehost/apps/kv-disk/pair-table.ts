@@ -14,7 +14,8 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { LmdbWriter, type OpenOptions, usedBytesOf } from "../../../shared/lmdb/index.js";
+import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../../shared/lmdb/index.js";
+import { type ChangeAccount, ChangeBudget, changedPageBytes } from "../../../shared/types/change-budget.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -32,9 +33,11 @@ import {
 } from "./pair-codec.js";
 import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
 
-/** A layer is flushed at this size, so that one transaction blocks this thread only briefly. */
+/** A layer is flushed at this size at the latest, so that one transaction blocks this thread only briefly. */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
+/** The heap of a changed pair besides its key and value. */
+const PAIR_BYTES = 150;
 
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 
@@ -50,6 +53,10 @@ export class PairTable implements KvPairs {
   readonly #opened: OpenTable;
   readonly #writer: LmdbWriter;
   readonly #db: PairDb;
+  readonly #prefetcher: Prefetcher;
+  readonly #account: ChangeAccount;
+  /** `usedBytes` after the last commit. */
+  #committedBytes: number;
   #layers: Layer[] = [newLayer()];
   #index: number;
   #count: number;
@@ -58,10 +65,13 @@ export class PairTable implements KvPairs {
   #flushedIndex: number;
   #flushing: Promise<void> | undefined;
 
-  private constructor(opened: OpenTable) {
+  private constructor(opened: OpenTable, account: ChangeAccount) {
     const { db, sums } = opened;
     this.#opened = opened;
-    this.#writer = new LmdbWriter(opened.directory);
+    this.#writer = new LmdbWriter(opened.directory, opened.mark);
+    this.#prefetcher = new Prefetcher(db);
+    this.#account = account;
+    this.#committedBytes = usedBytesOf(db);
     this.#db = db;
     this.#index = sums.index;
     this.#count = sums.count;
@@ -70,8 +80,8 @@ export class PairTable implements KvPairs {
   }
 
   /** See table-open.ts. */
-  static async open(directory: string, options?: OpenOptions): Promise<PairTable> {
-    return new PairTable(await openTable(directory, options));
+  static async open(directory: string, options?: OpenOptions, budget = new ChangeBudget()): Promise<PairTable> {
+    return new PairTable(await openTable(directory, options), budget.open());
   }
 
   get index(): number {
@@ -80,6 +90,36 @@ export class PairTable implements KvPairs {
 
   get usedBytes(): number {
     return usedBytesOf(this.#db);
+  }
+
+  get isCold(): boolean {
+    return this.#opened.isCold?.() === true;
+  }
+
+  get isUnchecked(): boolean {
+    return this.#opened.isUnchecked?.() === true;
+  }
+
+  /** True if the changes since the last flush should be written before more are made. */
+  get isFull(): boolean {
+    const { pairs, bytes } = this.#active;
+    const pageBytes = changedPageBytes(pairs.size, this.#committedBytes + bytes);
+    return (
+      this.fillsShare(bytes + PAIR_BYTES * pairs.size, pageBytes) ||
+      pairs.size >= LAYER_PAIRS_MAX ||
+      bytes >= LAYER_BYTES_MAX
+    );
+  }
+
+  /** True if changes of this size use up the table's share of the host's budget. */
+  fillsShare(heapBytes: number, pageBytes: number): boolean {
+    return this.#account.weigh(heapBytes, pageBytes) >= 1;
+  }
+
+  /** Resolves when `get` of this key, and of those that were asked for earlier, will not wait for the disk. */
+  prefetch(key: string): Promise<void> | undefined {
+    if (key.length > KV_DISK_KEY_BYTES_MAX || this.#layers.some(({ pairs }) => pairs.has(key))) return undefined;
+    return this.#prefetcher.fetch(keyOf(key));
   }
 
   get(key: string): Pair | undefined {
@@ -129,8 +169,7 @@ export class PairTable implements KvPairs {
   /** Call it after applying everything up to `index`. If it returns a promise, wait for it before applying more. */
   applied(index: number): Promise<void> | undefined {
     this.#index = index;
-    const active = this.#active;
-    if (active.pairs.size < LAYER_PAIRS_MAX && active.bytes < LAYER_BYTES_MAX) return undefined;
+    if (!this.isFull) return undefined;
     const busy = this.#flushing;
     if (busy === undefined) {
       // Callers that need durability call `flush` again and get the error there.
@@ -200,6 +239,8 @@ export class PairTable implements KvPairs {
 
   async close(): Promise<void> {
     await this.#flushing?.catch(() => {});
+    await this.#prefetcher.close();
+    this.#account.close();
     await this.#opened.close();
   }
 
@@ -261,8 +302,10 @@ export class PairTable implements KvPairs {
   }
 
   /** Writes atomically; durable when it resolves. Writes within a batch have no promises of their own, hence `void`. */
-  #commit(change: () => void): Promise<void> {
-    return this.#writer.commit(() => this.#db.batch(change));
+  async #commit(change: () => void): Promise<void> {
+    await this.#writer.commit(() => this.#db.batch(change));
+    this.#committedBytes = this.usedBytes;
+    this.#account.weigh(this.#active.bytes, 0);
   }
 }
 
@@ -275,6 +318,7 @@ export class TableView {
   readonly #transaction: Transaction;
   readonly #newer: ReadonlyMap<string, Pair | null>;
   #open = true;
+  #scanned = 0;
 
   constructor(
     table: OpenTable,
@@ -289,6 +333,11 @@ export class TableView {
     this.#newer = state.newer;
   }
 
+  /** Reads ahead of `read`, which iterates `pairs`, and awaits `pass` between its steps. */
+  scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
+    return withReadAhead(this.#table.file, (pass) => read(() => pass(this.#scanned)));
+  }
+
   *pairs(): Generator<{ readonly key: string; readonly value: string } | undefined> {
     const range = { start: PAIRS_FROM, end: PAIRS_TO, transaction: this.#transaction };
     const { db, file } = this.#table;
@@ -296,6 +345,7 @@ export class TableView {
     try {
       for (const { key, value } of db.getRange(range)) {
         const name = nameOf(key);
+        this.#scanned += 1;
         if (!this.#newer.has(name)) count += 1;
         yield this.#newer.has(name) ? undefined : { key: name, value: decodePair(value, name, file).value };
       }

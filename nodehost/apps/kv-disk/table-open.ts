@@ -1,25 +1,33 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first (shared/lmdb). After an abnormal end, and always for small
- * tables, the pairs are also compared with the stored count and hash, to detect missing ones.
+ * Opens the LMDB of a kv-disk table, and verifies it first (shared/lmdb). If the file is suspect, and for a small
+ * table after a clean stop, the pairs are also compared with the stored count and hash, to detect missing ones.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
-import { LIMITS } from "../../../shared/limits.js";
-import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb } from "../../../shared/lmdb/index.js";
+import {
+  type CheckedLmdb,
+  commitLmdb,
+  type OpenOptions,
+  openCheckedLmdb,
+  withReadAhead,
+} from "../../../shared/lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SUM_BYTES = 1024 * 1024;
 
+/** Reading a file up to this size does not delay a start. */
+const SMALL_BYTES = 16 * 1024 * 1024;
+
 /** MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
 const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 
 export type PairDb = RootDatabase<Buffer, Buffer>;
 
-export interface OpenTable extends Pick<CheckedLmdb, "check"> {
+export interface OpenTable extends Pick<CheckedLmdb, "check" | "mark" | "isCold" | "isUnchecked"> {
   readonly db: PairDb;
   readonly directory: string;
   /** File name for error messages. */
@@ -31,7 +39,8 @@ export interface OpenTable extends Pick<CheckedLmdb, "check"> {
 /** Removes the remains of an incomplete restore. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
 export function openTable(directory: string, options?: OpenOptions): Promise<OpenTable> {
   const read = async (opened: CheckedLmdb): Promise<OpenTable> => {
-    const sums = await readTable(opened, opened.isUnclean || opened.bytes <= LIMITS.lmdbCopyBytesMax);
+    const isQuick = opened.bytes <= SMALL_BYTES && opened.isUnchecked?.() !== true;
+    const sums = await readTable(opened, opened.isUnclean || isQuick);
     return { ...opened, sums };
   };
   return openCheckedLmdb(directory, read, options);
@@ -52,11 +61,16 @@ async function readTable(
     await commitLmdb(directory, () => db.clearAsync());
     return nothing;
   }
-  if (sumUp) await checkSums(db, row, file);
+  if (sumUp) await withReadAhead(file, (pass) => checkSums(db, row, file, pass));
   return row;
 }
 
-async function checkSums(db: PairDb, { count, hash }: Sums, file: string): Promise<void> {
+async function checkSums(
+  db: PairDb,
+  { count, hash }: Sums,
+  file: string,
+  pass: (pairs: number) => unknown,
+): Promise<void> {
   const sum = new StateHash();
   let pairs = 0;
   let bytes = 0;
@@ -67,7 +81,7 @@ async function checkSums(db: PairDb, { count, hash }: Sums, file: string): Promi
     bytes += value.length;
     if (bytes < SUM_BYTES) continue;
     bytes = 0;
-    await nextTurn();
+    await Promise.all([nextTurn(), pass(pairs)]);
   }
   const { a, b } = sum.sum;
   if (pairs === count && a === hash.a && b === hash.b) return;

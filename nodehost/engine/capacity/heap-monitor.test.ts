@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
-import { MEMORY_USE } from "../../../shared/types/heap.js";
+import { DISK_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import type { CapacityParts, HostedReplica } from "./ports.js";
 import { WriteBudget } from "./write-budget.js";
@@ -35,4 +35,25 @@ test("large writes wait while the entries of another leader, once applied, would
   // The entries have only replaced values.
   followed.raft.memoryBytes = 0;
   assert.deepEqual(passing(), [100, MIB]);
+});
+
+test("the cache of shards on disk keeps its bound, yields to a full heap, and is tidied", (t) => {
+  const cache = { bytes: 0, bytesMax: 64 * MIB, boundBytes: 64 * MIB, tidy: t.mock.fn() };
+  const onCollected = t.mock.fn((_: (liveBytes: number) => void) => {});
+  const env = {
+    heap: { limitBytes: () => 200 * MIB, onCollected },
+    metrics: noMetrics,
+    logger: silentLogger,
+    now: () => 0,
+  };
+  const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityParts);
+  monitor.start();
+  monitor.started({ rsm: { onDisk: true, machine: { [DISK_CACHE]: cache } } } as unknown as HostedReplica);
+  const budgetAt = (liveMiB: number): number => {
+    onCollected.mock.calls[0]?.arguments[0](liveMiB * MIB);
+    return cache.bytesMax / MIB;
+  };
+  assert.deepEqual([10, 100, 170, 10].map(budgetAt), [64, 20, 0, 64]);
+  monitor.tick(0);
+  assert.equal(cache.tidy.mock.callCount(), 1);
 });

@@ -12,7 +12,14 @@ import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HeapPulse } from "../../../shared/raft/pulse.js";
 import type { HostLoad } from "../../../shared/types/control.js";
-import { type DecodedCache, HEAP_SHARES, type HeapUser, heapText, MEMORY_USE } from "../../../shared/types/heap.js";
+import {
+  cacheOf,
+  type DecodedCache,
+  HEAP_SHARES,
+  type HeapUser,
+  heapText,
+  MEMORY_USE,
+} from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
@@ -144,7 +151,7 @@ export class HeapMonitor {
   }
 
   started(replica: HostedReplica): void {
-    const cache = this.#heap && userOf(replica)?.[MEMORY_USE]?.().cache;
+    const cache = this.#heap && cacheOf(replica.rsm.machine);
     if (cache === undefined || this.#caches.has(cache)) return;
     this.#caches.add(cache);
     this.#limitCaches(this.#estimate(this.#sum()));
@@ -398,8 +405,13 @@ export class HeapMonitor {
 
   #limitCaches(liveBytes: number): void {
     const free = (share: number): number => share * this.limitBytes - liveBytes;
-    const bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
-    for (const cache of this.#caches) cache.bytesMax = bytes / this.#caches.size;
+    let bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
+    const boundOf = (cache: DecodedCache): number => Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
+    // What a cache may not use goes to those with higher bounds.
+    for (const [at, cache] of [...this.#caches].sort((a, b) => boundOf(a) - boundOf(b)).entries()) {
+      cache.bytesMax = Math.min(boundOf(cache), bytes / (this.#caches.size - at));
+      bytes -= cache.bytesMax;
+    }
   }
 
   /** A copy or an import may need the room of decoded objects before V8 collects again. */

@@ -4,6 +4,7 @@ import type { Env, Logger } from "../../../shared/env/env.js";
 import type { Slicer } from "../../../shared/env/slicer.js";
 import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
+import type { ChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
@@ -92,6 +93,7 @@ export interface ReplicaPorts {
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
   readonly slicer: Slicer;
+  readonly diskChanges: ChangeBudget;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;

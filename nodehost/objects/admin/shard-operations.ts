@@ -123,6 +123,7 @@ type Handled = Exclude<OperationName, "caller" | "inside">;
 const FAILING_MAX = 100;
 /** No object has this revision, so an outcome with it never fits. */
 const NO_REVISION = Number.MAX_SAFE_INTEGER;
+const PREFETCHED_OBJECTS = 64;
 
 const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
   failedCalls: { work: "control", onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
@@ -401,6 +402,13 @@ function failingOf(task: Task): FailingTask {
   };
 }
 
+/** From the second key on, prefetches a few objects at a time, because large ones end the page early. */
+function prefetchNext({ data }: ShardMachine, type: string, keys: readonly string[], at: number) {
+  if (at % PREFETCHED_OBJECTS !== 1) return undefined;
+  const waits = keys.slice(at, at + PREFETCHED_OBJECTS).flatMap((key) => data.tables.objects.prefetch(type, key) ?? []);
+  return waits.length === 0 ? undefined : Promise.all(waits);
+}
+
 /** Each record is one step, so commands may run between two records, as they do between two pages. */
 async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
@@ -409,10 +417,11 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
   const lineage = hasRevisions ? replica.lineage() : undefined;
   const records: EncodedRecord[] = [];
   let bytes = 0;
-  for (const key of machine.keys(type, after, page.records ?? PAGE.records)) {
+  const keys = machine.keys(type, after, page.records ?? PAGE.records);
+  for (const [at, key] of keys.entries()) {
     if (bytes >= (page.bytes ?? PAGE.bytes)) break;
     // An empty page ends the export, so the first object must not be removed during a wait.
-    const wait = records.length === 0 ? undefined : replica.nextStep?.();
+    const wait = records.length === 0 ? undefined : (prefetchNext(machine, type, keys, at) ?? replica.nextStep?.());
     if (wait !== undefined) {
       await wait;
       replica.checkReadable();

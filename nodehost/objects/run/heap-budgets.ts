@@ -9,7 +9,7 @@
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { HEAP_SHARES, type HeapUser, MEMORY_USE } from "../../../shared/types/heap.js";
+import { cacheOf, HEAP_SHARES, type HeapUser } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
@@ -193,7 +193,7 @@ export class HeapBudgets {
   }
 
   #cacheBytes(): number {
-    const caches = new Set([...this.#machines].map((machine) => machine[MEMORY_USE]?.().cache));
+    const caches = new Set([...this.#machines].map(cacheOf));
     return [...caches].reduce((sum, cache) => sum + (cache?.bytes ?? 0), 0);
   }
 

@@ -33,7 +33,7 @@ import type { AttemptBatch, Claim, Report, Stall, TaskChange } from "./task-chan
 import { bytesOf, type TaskResult, type TaskStore } from "./task-store.js";
 
 /** These numbers decide what an entry does, so they must not change. */
-const FIRED = { timers: 512, bytes: 1024 * 1024 };
+export const FIRED = { timers: 512, bytes: 1024 * 1024 };
 
 const DROPPED_ASK: Completion = { kind: CompletionKind.Refused, code: DROPPED, value: encodeValue({}, "data") };
 const DROPPED_EFFECT = unknownOutcome(DROPPED, "an operator has dropped the effect");

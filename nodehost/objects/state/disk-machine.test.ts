@@ -1,16 +1,21 @@
 /** Object shards on disk: the same state as in memory, crashes, damage, and the way from memory to disk and back. */
+
 import assert from "node:assert/strict";
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
+import { silentLogger } from "../../../shared/env/env.js";
 import { lmdbOptions, walkLmdb } from "../../../shared/lmdb/index.js";
+import { ChangeBudget } from "../../../shared/types/change-budget.js";
 import { CHECK_DATA } from "../../../shared/types/storage.js";
 import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { collection, defineObject } from "../../objects.js";
+import { DiskStore } from "../table/disk-store.js";
+import { NameReader, Records } from "../table/records.js";
 import { SlotCache } from "../table/slot-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
 import { ObjectMachine, type ShardMachine } from "./machine.js";
@@ -249,4 +254,47 @@ test("a read that meets damage fails alone, and a change that meets it is never 
   assert.throws(() => machine.update(entries().filter(({ index }) => index > first.index)), /checksum/);
   assert.throws(find("b"), { code: "DL_ERR_LOGDB_CORRUPT" });
   await assert.rejects(machine.sync(), { code: "DL_ERR_LOGDB_CORRUPT" });
+});
+
+test("an entry reads no object, row or index entry that its prefetch has left out", async (t) => {
+  const shards = new ObjectShards([Note]);
+  shards.away.add(2);
+  const update = t.mock.method(shards.machine(), "update");
+  const entriesOf = async (text: string) => {
+    update.mock.resetCalls();
+    for (const key of ["a", "b", "c"]) await shards.call(key, "write", [text, 2]);
+    return update.mock.calls.flatMap((call) => call.arguments[0]);
+  };
+  const directory = await tempDir();
+  const first = await opened(t, directory);
+  await first.update(await entriesOf("short"));
+  await first.close();
+  const [disk, entries] = [await opened(t, directory), await entriesOf("a longer text")];
+  t.mock.getter(Records.prototype, "isCold", () => true);
+  const [fetched, read] = [t.mock.method(Records.prototype, "prefetch"), t.mock.method(Records.prototype, "get")];
+  const hash = await disk.getHash();
+  await disk.prefetchEntries([{ index: 0, cmd: new Uint8Array(0) }, ...entries]);
+  assert.equal(await disk.getHash(), hash);
+  await disk.update(entries);
+  const names = new NameReader();
+  const [a, b] = [fetched, read].map(({ mock }) =>
+    mock.calls.map((call) => `${names.read(call.arguments[0])} ${names.prefix}`).sort(),
+  );
+  assert.equal(a?.length, 3 * (1 + 2 + 2));
+  assert.deepEqual(a, b);
+});
+
+test("among many shards, a replay is committed in small transactions", async (t) => {
+  const [log, changes, memory] = [await logOf(t, 60), new ChangeBudget(), new ObjectMachine(1, new Map())];
+  for (let others = 0; others < 100; others++) changes.open();
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  t.after(() => disk.close());
+  disk.useHostEnv({ logger: silentLogger, now: () => 0, changes });
+  await disk.open(NEVER);
+  const write = t.mock.method(DiskStore.prototype, "write");
+  const results: unknown[] = [];
+  while (results.length < log.length) results.push(...(await disk.update(log.slice(results.length))));
+  assert.ok(write.mock.callCount() >= 6, `${write.mock.callCount()} commits`);
+  assert.deepEqual(results, memory.update(log));
+  assert.deepEqual(await contentOf(disk), await contentOf(memory));
 });

@@ -5,23 +5,36 @@
  * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. A read that meets
  * damage fails its own call. Once a change has met damage, the state in memory is neither read nor written any more.
  */
-import type { Env } from "../../../shared/env/env.js";
+
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
+import { ChangeBudget, TRANSACTION_BYTES_MAX } from "../../../shared/types/change-budget.js";
+import { DISK_CACHE } from "../../../shared/types/heap.js";
 import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
-import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
+import type {
+  DiskHostEnv,
+  OnDiskStateMachine,
+  Result,
+  SmEntry,
+  SnapshotSink,
+  SnapshotSource,
+} from "../../rsm/state-machine.js";
+import { FirstResults } from "../../rsm/types.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
+import { prefetchEntries } from "./entry-prefetch.js";
 import { ShardMachine } from "./machine.js";
 import type { MachineOptions, MachineView, SnapshotParts } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
 
-/** Changes are written when their memory reaches this, so that one transaction blocks this thread only briefly. */
-const WRITE_BYTES = 2 * 1024 * 1024;
+/** `#fullness` at which the changes are written, and at which entries wait for that. */
+const FULLNESS = { writes: 1, waits: 2 };
+/** Each commit compares all tasks and answers with their mirror. So changes may grow to this part of their size. */
+const WORK_SHARE = 1 / 2;
 
 export interface DiskOptions extends MachineOptions {
   readonly directory: string;
@@ -39,7 +52,8 @@ interface Opened {
 
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
   readonly #options: DiskOptions;
-  #env: Pick<Env, "logger" | "now"> | undefined;
+  #env: DiskHostEnv | undefined;
+  #account = new ChangeBudget().open();
   #disk: DiskStore | undefined;
   /** Undefined unless the state is complete. */
   #mirror: DiskMirror | undefined;
@@ -77,7 +91,23 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#disk?.checkRecords(signal);
   }
 
-  useHostEnv(env: Pick<Env, "logger" | "now">): void {
+  get [DISK_CACHE](): SlotCache {
+    return this.#options.cache;
+  }
+
+  get awaitsDataCheck(): boolean {
+    return this.#disk?.isUnchecked === true;
+  }
+
+  get isPageCacheCold(): boolean {
+    return this.#disk?.isCold === true;
+  }
+
+  prefetchEntries(entries: readonly SmEntry[]): Promise<void> | undefined {
+    return prefetchEntries(this.data, entries);
+  }
+
+  useHostEnv(env: DiskHostEnv): void {
     this.#env = env;
   }
 
@@ -86,7 +116,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   async open(signal: AbortSignal): Promise<number> {
-    this.#disk = await this.#openStore(lmdbOpener({ inTurn: this.#options.inTurn, signal, env: this.#env }));
+    const env = this.#env;
+    this.#account = env?.changes?.open() ?? this.#account;
+    this.#disk = await this.#openStore(
+      lmdbOpener({ inTurn: this.#options.inTurn, signal, env, checksLater: env !== undefined }),
+    );
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal, loadersOf(tables));
     mirror.adopt(this.smallParts());
@@ -97,11 +131,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
-    const results = this.#change(() => this.applyAll(entries));
+    const results = this.#change(() => this.#applySome(entries, disk));
     // `sync` writes again, and gets the error there.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
-    if (disk.changedBytes < WRITE_BYTES) return results;
-    if (this.#writing !== undefined && disk.changedBytes < 2 * WRITE_BYTES) return results;
+    const fullness = this.#fullness(disk);
+    if (fullness < FULLNESS.writes) return results;
+    if (this.#writing !== undefined && fullness < FULLNESS.waits) return results;
     const waits = this.#writing !== undefined;
     // A full disk must not fail the machine: the host stops accepting proposals by itself.
     const written = this.#write().catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
@@ -109,6 +144,24 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     // `sync` writes again, and gets the error there.
     written.catch(() => {});
     return results;
+  }
+
+  /** A replay brings thousands of changes at once. A host gives the entries again that this leaves over. */
+  #applySome(entries: readonly SmEntry[], disk: DiskStore): readonly Result[] {
+    if (entries.length === 1 || this.#env === undefined) return this.applyAll(entries);
+    const results = new FirstResults();
+    const limit = this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits;
+    for (const entry of entries) {
+      results.push(...this.applyAll([entry]));
+      if (this.#fullness(disk) >= limit) break;
+    }
+    return results;
+  }
+
+  /** The changes that are not durable, as a part of what this shard may hold back. */
+  #fullness({ changedBytes, changedPageBytes }: DiskStore): number {
+    const leastBytes = Math.min(TRANSACTION_BYTES_MAX, 1 + WORK_SHARE * this.workBytes());
+    return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);
   }
 
   /** A change that meets damage is left half done. */
@@ -148,8 +201,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   override async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
+    const save = (to: SnapshotSink): Promise<void> => super.saveSnapshot(prepared, to, signal);
     try {
-      await super.saveSnapshot(prepared, sink, signal);
+      await (this.#disk?.scan((pass) => save({ write: (bytes) => sink.write(bytes).then(pass) })) ?? save(sink));
     } finally {
       this.#openViews -= 1;
     }
@@ -167,7 +221,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#sound().clear();
     const { disk, tables, mirror } = this.#openTables();
     this.#hasTables = true;
-    await this.recoverInto(tables, whileWriting(source, disk), signal, loadersOf(tables));
+    await this.recoverInto(
+      tables,
+      whileWriting(source, disk, () => this.#fullness(disk)),
+      signal,
+      loadersOf(tables),
+    );
     this.#mirror = mirror;
     await this.#write();
   }
@@ -177,6 +236,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#writing?.catch(() => {});
     if (this.#mirror !== undefined) await this.sync().catch(() => {});
     this.#mirror = undefined;
+    this.#account.close();
     super.close();
     await this.#disk?.close();
   }
@@ -225,6 +285,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
       index = this.index;
       this.#change(() => mirror.update(this.smallParts()));
     });
+    this.#account.weigh(disk.changedBytes, disk.changedPageBytes);
     if (!this.#hasTables && this.#openViews === 0 && disk.isMostlyFree) await this.#replaceFile(disk);
     this.#durableIndex = index;
   }
@@ -261,14 +322,14 @@ function loadersOf({ objects, rows }: Opened["tables"]): Pick<SnapshotParts, "ob
 }
 
 /** Passes a snapshot on, and writes what its reader loads while it reads more. At the end all of that is in LMDB. */
-async function* whileWriting(source: SnapshotSource, disk: DiskStore): SnapshotSource {
+async function* whileWriting(source: SnapshotSource, disk: DiskStore, fullness: () => number): SnapshotSource {
   let writing: Promise<void> | undefined;
   try {
     for await (const chunk of source) {
       yield chunk;
       // The changes of the write that is under way still count.
-      if (disk.changedBytes >= 2 * WRITE_BYTES) await writing;
-      if (writing !== undefined || disk.changedBytes < WRITE_BYTES) continue;
+      if (fullness() >= FULLNESS.waits) await writing;
+      if (writing !== undefined || fullness() < FULLNESS.writes) continue;
       writing = disk.write(false).then(() => {
         writing = undefined;
       });

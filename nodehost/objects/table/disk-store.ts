@@ -5,6 +5,7 @@
  * Invariant: LMDB holds the tables as they were at one call of `write`, unless its record says that they are not
  * complete. Then a snapshot was being restored, and the next start drops everything.
  */
+
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
 import {
@@ -20,6 +21,7 @@ import {
   usedBytesOf,
 } from "../../../shared/lmdb/index.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { changedPageBytes } from "../../../shared/types/change-budget.js";
 import { DiskTable, type Totals } from "./disk-table.js";
 import type { ValueKind } from "./port.js";
 import { nameOf, type OnDamage, Records } from "./records.js";
@@ -42,7 +44,10 @@ export interface Summary {
 
 export type { LmdbRewrite, RewriteQueue };
 export type OpenLmdb = typeof openCheckedLmdb;
-type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
+type OpenTable = Pick<
+  DiskTable<unknown>,
+  "changedBytes" | "changes" | "loadedPageBytes" | "totals" | "write" | "release"
+>;
 
 export function countOf({ counts }: Totals): number {
   return [...counts.values()].reduce((all, count) => all + count, 0);
@@ -59,15 +64,18 @@ export class DiskStore {
   readonly #cache: SlotCache;
   #stored: readonly Totals[] = [];
   #tables: OpenTable[] = [];
+  /** `usedBytes` after the last commit. */
+  #committedBytes: number;
 
   private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: OnDamage) {
     this.#lmdb = lmdb;
-    this.#writer = new LmdbWriter(lmdb.directory);
+    this.#writer = new LmdbWriter(lmdb.directory, lmdb.mark);
+    this.#committedBytes = this.usedBytes;
     this.#records = new Records(lmdb, onDamage);
     this.#cache = cache;
   }
 
-  /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
+  /** Reads all records only if it is suspect. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
   static open(directory: string, cache: SlotCache, onDamage: OnDamage, open = lmdbOpener({})): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
@@ -100,6 +108,29 @@ export class DiskStore {
     return this.#tables.reduce((sum, { changedBytes }) => sum + changedBytes, 0);
   }
 
+  /** Estimate of the pages that LMDB copies to commit the changes. */
+  get changedPageBytes(): number {
+    let [changes, loadedBytes] = [0, 0];
+    for (const table of this.#tables) {
+      changes += table.changes;
+      loadedBytes += table.loadedPageBytes;
+    }
+    return loadedBytes + changedPageBytes(changes, this.#committedBytes + this.changedBytes / 2);
+  }
+
+  get isCold(): boolean {
+    return this.#records.isCold;
+  }
+
+  get isUnchecked(): boolean {
+    return this.#lmdb.isUnchecked?.() === true;
+  }
+
+  /** Reads ahead of `read`, which iterates the views of the tables in their order. */
+  scan(read: Parameters<Records["scan"]>[0]): Promise<void> {
+    return this.#records.scan(read);
+  }
+
   /** Returns the next table. They must be asked for in the same order after each `open` and `clear`. */
   table<Value>(kind: ValueKind<Value>): DiskTable<Value> {
     const at = this.#tables.length;
@@ -128,6 +159,7 @@ export class DiskStore {
       return this.#lmdb.db.batch(change);
     });
     this.#records.areDiscarded = false;
+    this.#committedBytes = this.usedBytes;
     for (const finish of finishes) finish();
   }
 
@@ -182,16 +214,19 @@ export class DiskStore {
       throw new OpError("DL_ERR_VERSION", `${file} has format ${version}: install a newer version of Drumline`);
     if (!isComplete) return await this.clear();
     this.#stored = tables;
-    if (isUnclean) for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals);
+    if (!isUnclean) return;
+    await this.scan(async (pass) => {
+      for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals, pass);
+    });
   }
 
-  async #check(table: number, totals: Totals): Promise<void> {
+  async #check(table: number, totals: Totals, pass: () => unknown): Promise<void> {
     const expected = countOf(totals);
     let count = 0;
     let sum = 0;
     for (const { hash } of this.#records.all(table)) {
       sum = (sum + hash) | 0;
-      if (++count % CHECKED_RECORDS === 0) await nextTurn();
+      if (++count % CHECKED_RECORDS === 0) await Promise.all([nextTurn(), pass()]);
     }
     if (count === expected && sum === totals.sum) return;
     throw this.#records.damaged(`records are missing or changed: found ${count}, expected ${expected}`);

@@ -9,6 +9,7 @@
 import { KeyGaps } from "../../../shared/key-gaps.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
+import { loadedPageBytes } from "../../../shared/types/change-budget.js";
 import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
 import { NameReader, nameOf, type Records, type StoredRecord } from "./records.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
@@ -94,6 +95,7 @@ export class DiskTable<Value> implements Table<Value> {
   /** The records from `load` that are not durable yet. */
   readonly #loaded: StoredRecord[] = [];
   #changedBytes = 0;
+  #loadedPageBytes = 0;
   #sum: number;
 
   constructor(place: TablePlace, kind: ValueKind<Value>, { counts, sum }: Totals) {
@@ -106,6 +108,16 @@ export class DiskTable<Value> implements Table<Value> {
   /** Estimate of the memory of the changes that are not durable. */
   get changedBytes(): number {
     return this.#changedBytes;
+  }
+
+  /** The number of changed keys that are not durable. */
+  get changes(): number {
+    return this.#changed.size;
+  }
+
+  /** The pages that the records from `load` fill in LMDB's memory. */
+  get loadedPageBytes(): number {
+    return this.#loadedPageBytes;
   }
 
   get(prefix: string, key: string): Value | undefined {
@@ -133,6 +145,7 @@ export class DiskTable<Value> implements Table<Value> {
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
     this.#changedBytes += CHANGE_BYTES + key.length + body.length;
+    this.#loadedPageBytes += loadedPageBytes(prefix.length + key.length, body.length);
   }
 
   delete(prefix: string, key: string): boolean {
@@ -162,7 +175,7 @@ export class DiskTable<Value> implements Table<Value> {
   }
 
   prefetch(prefix: string, key: string): Promise<void> | undefined {
-    if (this.#prefixes.get(prefix)?.slots.has(key) !== false) return undefined;
+    if (this.#prefixes.get(prefix)?.slots.has(key) !== false || !this.#place.records.isCold) return undefined;
     return this.#place.records.prefetch(nameOf(this.#place.number, prefix, key));
   }
 
@@ -214,7 +227,7 @@ export class DiskTable<Value> implements Table<Value> {
   /** Writes all changes, within a batch and after `totals`. Returns the function to call when they are durable. */
   write(): () => void {
     const { number, records, cache } = this.#place;
-    const bytes = this.#changedBytes;
+    const [bytes, pageBytes] = [this.#changedBytes, this.#loadedPageBytes];
     const loaded = this.#loaded.length;
     for (const record of this.#loaded) records.write(record.name, record);
     const written = Array.from(this.#changed, (slot) => {
@@ -226,6 +239,7 @@ export class DiskTable<Value> implements Table<Value> {
     });
     return () => {
       this.#changedBytes -= bytes;
+      this.#loadedPageBytes -= pageBytes;
       this.#loaded.splice(0, loaded);
       for (const { gaps } of this.#prefixes.values()) gaps.clear();
       for (const { slot, value } of written) {

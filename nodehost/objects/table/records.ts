@@ -13,7 +13,7 @@ import { crc32 } from "node:zlib";
 import type { Transaction } from "lmdb";
 import { crc32OfRange, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import type { CheckedLmdb } from "../../../shared/lmdb/index.js";
+import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../../shared/lmdb/index.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 
 const NAME_BYTES = 1_800;
@@ -109,8 +109,9 @@ export type OnDamage = (error: OpError) => OpError;
 export class Records {
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: OnDamage;
-  readonly #prefetches = new Set<Promise<unknown>>();
-  #isClosed = false;
+  readonly #prefetcher: Prefetcher;
+  /** Counts the records that `all` has read. */
+  #scanned = 0;
   /** The highest key that LMDB has or is about to get; undefined unless it is being filled. */
   #highest: Buffer | undefined;
   /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
@@ -119,6 +120,12 @@ export class Records {
   constructor(lmdb: CheckedLmdb, onDamage: OnDamage) {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
+    this.#prefetcher = new Prefetcher(lmdb.db);
+  }
+
+  /** True while a prefetch is worth its cost. */
+  get isCold(): boolean {
+    return this.#lmdb.isCold?.() ?? true;
   }
 
   get(name: Buffer): StoredRecord | undefined {
@@ -182,7 +189,10 @@ export class Records {
   *all(table: number, transaction?: Transaction): Generator<StoredRecord> {
     const range = { start: Buffer.of(table), end: Buffer.of(table + 1), ...(transaction && { transaction }) };
     try {
-      for (const { key, value } of this.#lmdb.db.getRange(range)) yield decodeRecord(key, value);
+      for (const { key, value } of this.#lmdb.db.getRange(range)) {
+        this.#scanned += 1;
+        yield decodeRecord(key, value);
+      }
     } catch (error) {
       throw this.damaged(errorText(error));
     }
@@ -194,17 +204,18 @@ export class Records {
   }
 
   /** Reads the pages of a record on another thread. Never rejects: the read that follows meets the same problem. */
-  async prefetch(name: Buffer): Promise<void> {
-    if (this.#isClosed) return;
-    const done = this.#lmdb.db.prefetch([keyOf(name)]).catch(() => {});
-    this.#prefetches.add(done);
-    await done;
-    this.#prefetches.delete(done);
+  prefetch(name: Buffer): Promise<void> {
+    return this.#prefetcher.fetch(keyOf(name));
+  }
+
+  /** Reads ahead of `read`, which calls `all` for the tables in their order, and awaits `pass` between its steps. */
+  scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
+    const before = this.#scanned;
+    return withReadAhead(this.#lmdb.mappedFile, (pass) => read(() => pass(this.#scanned - before)));
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
-    await Promise.all(this.#prefetches);
+    await this.#prefetcher.close();
     await this.#lmdb.close();
   }
 

@@ -79,6 +79,7 @@ class Queue {
 export class SlotCache {
   /** The budget. If it shrinks, `add` and `tidy` evict the excess in small steps. */
   bytesMax: number;
+  readonly boundBytes: number;
   readonly #kept = new Queue();
   readonly #trial = new Queue();
   #recent = new Uint8Array(0);
@@ -88,7 +89,9 @@ export class SlotCache {
   /** The kept slots that the present round of `tidy` has yet to look at. */
   #untidied = 0;
 
-  constructor(bytesMax: number) {
+  /** The host sets the budget by the room in its heap, up to `boundBytes`. */
+  constructor(bytesMax: number, boundBytes = Number.POSITIVE_INFINITY) {
+    this.boundBytes = boundBytes;
     this.bytesMax = bytesMax;
   }
 

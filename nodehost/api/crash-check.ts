@@ -1,0 +1,63 @@
+/**
+ * Reads the data of the replicas that have started unchecked after a crash (shared/lmdb/use-mark.ts). It takes the place
+ * of a check before their start, so it runs even if the periodic check (data-check.ts) is off.
+ */
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import type { Replica } from "../engine/index.js";
+import type { DataReader } from "./data-reader.js";
+
+/** Pause after a check that could not run. */
+const RETRY_MS = 60_000;
+
+export class CrashCheck {
+  readonly #env: Pick<Env, "logger" | "timers">;
+  readonly #reader: Pick<DataReader, "read">;
+  readonly #due = new Set<Replica>();
+  readonly #retries = new Set<TimerHandle>();
+  #isClosed = false;
+
+  constructor(env: Pick<Env, "logger" | "timers">, reader: Pick<DataReader, "read">) {
+    this.#env = env;
+    this.#reader = reader;
+  }
+
+  started(replica: Replica): void {
+    if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
+  }
+
+  /** Closing the reader ends the reading in progress. */
+  close(): void {
+    this.#isClosed = true;
+    for (const retry of this.#retries) retry.cancel();
+  }
+
+  #needsCheck({ working, rsm }: Replica): boolean {
+    return !this.#isClosed && working && rsm.isUnchecked === true;
+  }
+
+  async #run(): Promise<void> {
+    for (let replica = this.#next(); replica !== undefined; replica = this.#next()) {
+      if (this.#needsCheck(replica)) await this.#check(replica);
+      this.#due.delete(replica);
+    }
+  }
+
+  /** Leaders come first: their data answers the calls, and once it is checked they need not hand over. */
+  #next(): Replica | undefined {
+    const due = [...this.#due];
+    return due.find((replica) => replica.working && replica.raft.role === "leader") ?? due[0];
+  }
+
+  async #check(replica: Replica): Promise<void> {
+    const { shardId, replicaId } = replica;
+    const { kind } = await this.#reader.read(replica);
+    if (kind === "sound")
+      this.#env.logger.info({ shardId, replicaId }, "the data of the replica is sound after the crash");
+    if (!this.#needsCheck(replica)) return;
+    const retry = this.#env.timers.after(RETRY_MS, () => {
+      this.#retries.delete(retry);
+      this.started(replica);
+    });
+    this.#retries.add(retry);
+  }
+}

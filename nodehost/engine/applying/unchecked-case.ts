@@ -1,0 +1,35 @@
+/**
+ * Knows the voters that should lead in place of a replica whose data is not checked yet after a crash.
+ *
+ * Invariant: the replica avoids the leadership only on recent evidence of such a voter. After a crash of all hosts there
+ * is none, and the election is not delayed.
+ */
+import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
+
+export class UncheckedCase {
+  /** The time of each one's last answer. */
+  readonly #willing = new Map<ReplicaId, TimeMs>();
+  /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
+  #applied: Index;
+  #appliedBefore: Index;
+
+  constructor(applied: Index) {
+    this.#applied = applied;
+    this.#appliedBefore = applied;
+  }
+
+  /** A voter that is unchecked itself does not want to lead. */
+  onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
+    if (mayLead && applied >= this.#appliedBefore) this.#willing.set(from, nowMs);
+    else this.#willing.delete(from);
+  }
+
+  /** Returns the voters that keep up and want to lead. */
+  poll(applied: Index, nowMs: TimeMs): ReplicaId[] {
+    this.#appliedBefore = this.#applied;
+    this.#applied = applied;
+    for (const [id, atMs] of this.#willing) if (nowMs - atMs > ANSWER_LIFE_MS) this.#willing.delete(id);
+    return [...this.#willing.keys()];
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * Prefetches the records that log entries will touch, before a machine on disk applies them. Some keys are known only
+ * from other records, as those of rows are from their object. Those are fetched in a second round.
+ *
+ * Invariant: this changes no state. A key that it misses, or fetches in vain, only costs time.
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { ValueReader } from "../../../shared/objects/value.js";
+import type { SmEntry } from "../../rsm/state-machine.js";
+import { FIRED } from "./apply-tasks.js";
+import { readIndexPage } from "./data-changes.js";
+import { EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
+import { readSent, readSentEnvelope } from "./outbox.js";
+import { type AppliedOutcome, EntryReader, StateChange } from "./outcome.js";
+import type { ShardData } from "./shard-data.js";
+import { TaskKind } from "./task.js";
+import { readTimer, TIMERS } from "./timer-rows.js";
+
+type Data = Pick<ShardData, "tables" | "indexesOf">;
+
+/** Undefined if all records are in memory. Fails if it meets damage. */
+export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promise<void> | undefined {
+  const prefetch = new EntryPrefetch(data);
+  for (const { cmd } of entries) {
+    try {
+      prefetch.add(new ValueReader(cmd));
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+    }
+  }
+  return prefetch.finish();
+}
+
+class EntryPrefetch {
+  readonly #data: Data;
+  readonly #waits = new Set<Promise<void> | undefined>();
+  /** These steps read what the present round fetches. */
+  readonly #later: (() => void)[] = [];
+
+  constructor(data: Data) {
+    this.#data = data;
+  }
+
+  add(r: ValueReader): void {
+    const kind = readKind(r);
+    if (OUTCOME_KINDS.includes(kind)) this.#outcomes(new EntryReader(r, 0, kind, (type) => type));
+    else if (kind === EntryKind.Fire) this.#dueTimers(r.varint());
+    else if (kind === EntryKind.IndexPage) {
+      const { type, objects } = readIndexPage(r);
+      for (const { key } of objects) this.#object({ type, key });
+    } else if (kind === EntryKind.Messages || kind === EntryKind.Envelopes) {
+      // Skips the sending shard. The runner reads the targets as soon as the entry is applied.
+      r.varint();
+      for (const message of r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope)) this.#object(message);
+    }
+  }
+
+  finish(): Promise<void> | undefined {
+    this.#waits.delete(undefined);
+    if (this.#waits.size > 0) {
+      const round = Promise.all(this.#waits);
+      this.#waits.clear();
+      return round.then(() => this.finish());
+    }
+    if (this.#later.length === 0) return undefined;
+    for (const step of this.#later.splice(0)) step();
+    return this.finish();
+  }
+
+  #outcomes(entry: EntryReader): void {
+    const add = (outcome: AppliedOutcome): boolean => {
+      const { data, taskChanges, stateChange } = outcome;
+      this.#object(outcome);
+      if (data || taskChanges || stateChange === StateChange.Removed) this.#later.push(() => this.#rowsOf(outcome));
+      return true;
+    };
+    for (let left = entry.count; left > 0; left--) entry.next(add);
+  }
+
+  /** shard-data.ts has the layout of these keys. */
+  #rowsOf({ type, key, data, taskChanges = [] }: AppliedOutcome): void {
+    const { collections = [], entries = [], incarnation = 0 } = this.#data.tables.objects.get(type, key)?.refs ?? {};
+    for (const { name, rows } of data?.collections ?? []) {
+      const head = collections.find((one) => one.name === name);
+      if (head !== undefined) for (const [rowKey] of rows) this.#row("rows", encodeNumber(head.id) + rowKey);
+    }
+    const values = data?.indexed?.values ?? [];
+    const next = this.#data.indexesOf(type).flatMap(({ start }, at) => (values[at] ? start + values[at] : []));
+    for (const entry of entries) if (!next.includes(entry)) this.#row("entries", entry + key);
+    for (const entry of next) if (!entries.includes(entry)) this.#row("entries", entry + key);
+    for (const { kind, label } of taskChanges) {
+      if (kind !== TaskKind.Effect) this.#row(TIMERS, encodeNumber(incarnation) + label);
+    }
+  }
+
+  #dueTimers(timeMs: number): void {
+    const { rows } = this.#data.tables;
+    for (const due of rows.keys("due", { to: encodeNumber(timeMs + 1) }, FIRED.timers)) {
+      const key = due.slice(NUMBER_CHARS);
+      this.#row(TIMERS, key);
+      this.#later.push(() => this.#object(readTimer(key, rows.get(TIMERS, key) ?? "")));
+    }
+  }
+
+  #object({ type, key }: { readonly type: string; readonly key: string }): void {
+    this.#waits.add(this.#data.tables.objects.prefetch(type, key));
+  }
+
+  #row(prefix: string, key: string): void {
+    this.#waits.add(this.#data.tables.rows.prefetch(prefix, key));
+  }
+}

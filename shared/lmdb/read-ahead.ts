@@ -1,0 +1,224 @@
+/**
+ * Brings the pages of a file into the page cache, ahead of a scan of all its records. The kernel's read-ahead is off,
+ * because it makes every cold record cost hundreds of kilobytes, and lmdb cannot move a cursor on another thread. So this
+ * follows the B-tree with ordinary reads: a window of pages at a time, each window in the order of the file.
+ *
+ *   page  u16 flags at 18, u16 twice the number of nodes at 20, from 24 the u16 offset of each node after this header
+ *   node  in a branch u48 child page. In a leaf u32 size of the value, u16 flags, u16 size of the key, key, and the value
+ *         or the u64 number of its first page
+ *
+ * Invariant: this is only a hint. No byte that it reads reaches a caller, and at anything unexpected, such as damage or
+ * the layout of another platform, it ends and leaves the scan to wait for its own pages.
+ */
+
+import { type FileHandle, open } from "node:fs/promises";
+import { defined } from "../assert.js";
+
+const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
+const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
+/** Offsets in the first two pages. The one with the higher transaction is valid. */
+const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
+const MAGIC = 0xbeefc0de;
+const PAGE_NUMBER_BYTES = 6;
+const DEPTH_MAX = 32;
+
+/** A scan needs room for about three windows in the page cache. */
+const WINDOW_BYTES = 32 * 1024 * 1024;
+const BRANCHES_AT_ONCE = 256;
+/** Reading across a gap of this size costs less than a second read. */
+const READ = { bytes: 512 * 1024, gapBytes: 64 * 1024, atOnce: 2 };
+
+class ReadAhead {
+  readonly #windows: AsyncGenerator<number>;
+  readonly #closed = new AbortController();
+  #next: Promise<number> | undefined;
+  /** The number of records that are read, without and with the newest window. */
+  #safe = 0;
+  #read = 0;
+
+  /** The scan must have a read transaction, or the file no writer, so that no page is used again meanwhile. */
+  constructor(file: string) {
+    this.#windows = windowsOf(file, WINDOW_BYTES, this.#closed.signal);
+  }
+
+  /** Stays one whole window ahead, because a step of the scan may cross the end of a window. Never rejects. */
+  async pass(records: number): Promise<void> {
+    while (records >= this.#safe) {
+      const more = await (this.#next ?? this.#nextWindow());
+      this.#safe = this.#read;
+      this.#read += more;
+      this.#next = this.#nextWindow();
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort();
+    await this.#windows.return(undefined).catch(() => {});
+  }
+
+  #nextWindow(): Promise<number> {
+    const all = Number.POSITIVE_INFINITY;
+    return this.#windows.next().then(
+      ({ done, value }) => (done === true ? all : value),
+      () => all,
+    );
+  }
+}
+
+/**
+ * Runs a scan of all records from the first. It awaits `pass` before each further step, with the number of records that
+ * it has read. A simulated disk has no `file`.
+ */
+export async function withReadAhead(
+  file: string | undefined,
+  scan: (pass: (records: number) => Promise<void> | undefined) => Promise<void>,
+): Promise<void> {
+  if (file === undefined) return await scan(() => undefined);
+  const ahead = new ReadAhead(file);
+  try {
+    await ahead.pass(0);
+    await scan((records) => ahead.pass(records));
+  } finally {
+    await ahead.close();
+  }
+}
+
+/** Yields the number of records in each window that it has read. */
+export async function* windowsOf(file: string, windowBytes: number, signal: AbortSignal): AsyncGenerator<number> {
+  const handle = await open(file, "r");
+  try {
+    const metaAt = async (position: number) => (await handle.read({ buffer: Buffer.alloc(256), position })).buffer;
+    const first = await metaAt(0);
+    const pageSize = first.readUInt32LE(META.pageSize);
+    if (first.readUInt32LE(META.magic) !== MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0) return;
+    const second = await metaAt(pageSize);
+    const meta = numberAt(first, META.transaction) > numberAt(second, META.transaction) ? first : second;
+    const [depth, leaves] = [meta.readUInt16LE(META.depth), numberAt(meta, META.leaves)];
+    if (depth === 0 || depth > DEPTH_MAX || leaves === 0) return;
+    const windowPages = Math.ceil(windowBytes / pageSize);
+    const windowLeaves = Math.ceil((windowPages * leaves) / (leaves + numberAt(meta, META.valuePages)));
+    const tree = new Tree({ handle, signal, pageSize, windowPages, windowLeaves });
+    yield* tree.below([numberAt(meta, META.root)], depth);
+  } finally {
+    await handle.close();
+  }
+}
+
+interface TreeFile {
+  readonly handle: FileHandle;
+  readonly signal: AbortSignal;
+  readonly pageSize: number;
+  readonly windowPages: number;
+  /** So many leaves fill a window on average, with the pages of their values. */
+  readonly windowLeaves: number;
+}
+
+interface Leaf {
+  readonly records: number;
+  /** The values that have pages of their own. */
+  readonly values: readonly { readonly first: number; readonly bytes: number }[];
+}
+
+class Tree {
+  readonly #file: TreeFile;
+  readonly #buffers = Array.from({ length: READ.atOnce }, () => Buffer.allocUnsafeSlow(READ.bytes));
+
+  constructor(file: TreeFile) {
+    this.#file = file;
+  }
+
+  /** `pages` are in the order of their keys, and leaves have the depth 1. */
+  async *below(pages: readonly number[], depth: number): AsyncGenerator<number> {
+    const step = depth > 1 ? BRANCHES_AT_ONCE : this.#file.windowLeaves;
+    for (let at = 0; at < pages.length; at += step) {
+      const some = pages.slice(at, at + step);
+      if (depth > 1) yield* this.below((await this.#parse(some, childrenOf)).flat(), depth - 1);
+      else yield* this.#readValues(await this.#parse(some, leafOf));
+    }
+  }
+
+  async *#readValues(leaves: readonly Leaf[]): AsyncGenerator<number> {
+    const { pageSize, windowPages } = this.#file;
+    const pages: number[] = [];
+    let count = 0;
+    for (const { records, values } of leaves) {
+      for (const { first, bytes } of values) {
+        // Some leaves have far larger values than the average.
+        if (pages.length >= 2 * windowPages) {
+          await this.#read(pages.splice(0));
+          yield count;
+          count = 0;
+        }
+        for (let at = 0; at * pageSize < PAGE.header + bytes; at++) pages.push(first + at);
+        count += 1;
+      }
+      count += records - values.length;
+    }
+    await this.#read(pages);
+    yield count;
+  }
+
+  async #parse<T>(pages: readonly number[], parse: (page: Buffer) => T): Promise<T[]> {
+    const parsed = new Map<number, T>();
+    await this.#read(pages, (number, page) => parsed.set(number, parse(page)));
+    return pages.map((number) => defined(parsed.get(number), "a page that was read"));
+  }
+
+  async #read(pages: readonly number[], onPage?: (number: number, page: Buffer) => void): Promise<void> {
+    const { handle, pageSize, signal } = this.#file;
+    const runs = runsOf(pages, pageSize);
+    const readRuns = async (buffer: Buffer): Promise<void> => {
+      for (const run of runs) {
+        signal.throwIfAborted();
+        const [first, last] = [run[0] ?? 0, run.at(-1) ?? 0];
+        const length = (last - first + 1) * pageSize;
+        const { bytesRead } = await handle.read(buffer, 0, length, first * pageSize);
+        if (bytesRead < length) throw new RangeError(`page ${last} is not in the file`);
+        for (const page of run)
+          onPage?.(page, buffer.subarray((page - first) * pageSize, (page - first + 1) * pageSize));
+      }
+    };
+    await Promise.all(this.#buffers.map(readRuns));
+  }
+}
+
+/** Sorts the pages, and yields those that one read covers. */
+function* runsOf(pages: readonly number[], pageSize: number): Generator<number[]> {
+  let run: number[] = [];
+  for (const page of Float64Array.from(pages).sort()) {
+    const [length, gap] = [page - (run[0] ?? page) + 1, page - (run.at(-1) ?? page)];
+    if (length * pageSize > READ.bytes || gap * pageSize > READ.gapBytes) {
+      yield run;
+      run = [];
+    }
+    run.push(page);
+  }
+  if (run.length > 0) yield run;
+}
+
+function childrenOf(page: Buffer): number[] {
+  return nodesOf(page, PAGE.isBranch).map((node) => numberAt(page, node));
+}
+
+function leafOf(page: Buffer): Leaf {
+  const nodes = nodesOf(page, PAGE.isLeaf);
+  const values = nodes
+    .filter((node) => (page.readUInt16LE(node + NODE.flags) & NODE.hasOwnPages) !== 0)
+    .map((node) => ({
+      first: numberAt(page, node + NODE.header + page.readUInt16LE(node + NODE.keySize)),
+      bytes: page.readUInt32LE(node),
+    }));
+  return { records: nodes.length, values };
+}
+
+function nodesOf(page: Buffer, kind: number): number[] {
+  if ((page.readUInt16LE(PAGE.flags) & kind) === 0) throw new RangeError("a page is of another kind");
+  const nodes: number[] = [];
+  const end = PAGE.header + page.readUInt16LE(PAGE.nodes);
+  for (let at = PAGE.header; at < end; at += 2) nodes.push(PAGE.header + page.readUInt16LE(at));
+  return nodes;
+}
+
+function numberAt(page: Buffer, offset: number): number {
+  return page.readUIntLE(offset, PAGE_NUMBER_BYTES);
+}

@@ -1,0 +1,78 @@
+/** Which start checks its file first, and which one later. A copy of an open directory stands for a crash. */
+import assert from "node:assert/strict";
+import { cpSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { keyOf } from "../../nodehost/apps/kv-disk/pair-codec.js";
+import { PairTable } from "../../nodehost/apps/kv-disk/pair-table.js";
+import { tempDir } from "../../test/kit/temp.js";
+import { openLmdb } from "./open.js";
+import { UseMark } from "./use-mark.js";
+
+const NEVER = new AbortController().signal;
+const LATER = { checksLater: true };
+
+function commit(table: PairTable, key: string, value = "value"): Promise<void> {
+  table.set(key, value, Buffer.from(value));
+  void table.applied(table.index + 1);
+  return table.flush();
+}
+
+async function crashed(values = ["value"]): Promise<string> {
+  const [directory, image] = [await tempDir(), await tempDir()];
+  const table = await PairTable.open(directory);
+  for (const [at, value] of values.entries()) await commit(table, `${at}`, value);
+  cpSync(directory, image, { recursive: true });
+  await table.close();
+  return image;
+}
+
+async function opened(t: TestContext, directory: string): Promise<PairTable> {
+  const table = await PairTable.open(directory, LATER);
+  t.after(() => table.close());
+  return table;
+}
+
+test("a second crash is suspect before the check has passed, and during the first commit", async (t) => {
+  const directory = await crashed();
+  const table = await opened(t, directory);
+  const state = () => [table.isUnchecked, new UseMark(directory).found];
+  assert.deepEqual(state(), [true, "suspect"]);
+  await table.check(NEVER);
+  assert.deepEqual(state(), [false, "trusted"]);
+  for (const during of ["suspect", "trusted"]) {
+    const committed = commit(table, "key");
+    assert.deepEqual(state(), [false, during]);
+    await committed;
+    assert.deepEqual(state(), [false, "trusted"]);
+  }
+});
+
+test("neither a commit nor a stop takes the place of the check", async (t) => {
+  const directory = await crashed();
+  const table = await PairTable.open(directory, LATER);
+  await commit(table, "key");
+  assert.equal(new UseMark(directory).found, "suspect");
+  await table.close();
+  assert.ok((await opened(t, directory)).isUnchecked);
+});
+
+test("a vanished record is found under writes, and first if the file is suspect or nobody checks later", async () => {
+  const directory = await crashed(Array(8).fill("x".repeat(1_000_000)));
+  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  await db.remove(keyOf("3"));
+  await db.close();
+  const missing = { code: "DL_ERR_LOGDB_CORRUPT", message: /pairs are missing/ };
+  const table = await PairTable.open(directory, LATER);
+  let isDone = false;
+  const checked = table.check(NEVER).finally(() => {
+    isDone = true;
+  });
+  const write = async (): Promise<void> => {
+    while (!isDone) await commit(table, "key");
+  };
+  await Promise.all([assert.rejects(checked, missing), write()]).finally(() => table.close());
+  await assert.rejects(PairTable.open(directory), missing);
+  writeFileSync(join(directory, "in-use"), "");
+  await assert.rejects(PairTable.open(directory, LATER), missing);
+});
