@@ -103,6 +103,13 @@ groups:
         annotations:
           summary: "{{ $value }} splits of one keyspace were aborted in a row"
           runbook: "RUNBOOK.md#splits-keep-failing"
+      - alert: DrumlineShardsLarge
+        expr: max(max_over_time(drumline_master_shards_large[5m])) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} shards should be split before their pause grows further"
+          runbook: "RUNBOOK.md#a-shard-is-large"
       - alert: DrumlineShardsOversized
         expr: max(max_over_time(drumline_master_shards_oversized[5m])) > 0
         for: 15m

@@ -74,6 +74,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
     splits.oldestMs / 1000,
   );
   set("split_failures", "Most splits in a row that were aborted in one keyspace that should grow", splits.failures);
+  set("shards_large", "Shards of any keyspace that should be split soon, because their pause grows", splits.large);
   set("shards_oversized", "Shards that auto does not split, because the pause would be too long", splits.oversized);
   set("shards_retired", "Shards that were split, and only forward calls", splits.retired);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;

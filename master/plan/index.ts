@@ -32,7 +32,7 @@ export {
   silentMemberHosts,
 } from "./repair/survivors.js";
 export { hostWarnings, type RoomNotes, roomNotes } from "./room-notes.js";
-export { countOversized, firstShardCount } from "./split/auto-shards.js";
+export { countOversized, firstShardCount, largeShards } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
 export { unknownParentOf } from "./split/unknown-split.js";
 export { successorsOf } from "./successors.js";

@@ -1,8 +1,11 @@
 /** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
+
 import type { Sliced } from "../../shared/sliced.js";
+import { bytesText } from "../../shared/text/size-text.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
+import { backupGrowth } from "./backup-growth.js";
 import { PlanContext } from "./context.js";
 import { isNoRoom, whyNot } from "./placement/placement.js";
 import { DISK, HEAP, type Resource, type ResourceName, roomWarning } from "./placement/resources.js";
@@ -60,7 +63,18 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<Reso
   if (warned.length > NAMED_MAX) lines.push(`and ${warned.length - NAMED_MAX} more; see drumline host list`);
   const shortage = yield* shortageOf(ctx, plan, resource, hosts);
   if (shortage !== undefined) lines.push(`${shortage}: ${TEXTS[name].remedy}`);
+  if (resource === DISK) lines.push(...(yield* backupLines(ctx.view, free)));
   return { lines, nearlyFull: warned.length, isShort: shortage !== undefined };
+}
+
+function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Sliced<string[]> {
+  const lines = [...(yield* backupGrowth(view))].flatMap(([hostId, bytes]) => {
+    const freeBytes = Math.max(0, free.get(hostId) ?? Number.POSITIVE_INFINITY);
+    if (bytes <= freeBytes) return [];
+    const what = `during a backup, its files may grow by ${bytesText(Math.round(bytes))}, but ${bytesText(freeBytes)} are free`;
+    return `host ${hostId}: ${what}: enlarge the disk, or make backups at a time with fewer writes`;
+  });
+  return lines.slice(0, NAMED_MAX);
 }
 
 /** `hosts`: the emptiest first. */

@@ -38,6 +38,8 @@ export interface MemberFacts {
   readonly applied: number;
   /** Set while it runs and does not keep up with the shard (repair/stalled.ts). */
   readonly trouble: ApplyTrouble | undefined;
+  /** Its data waits for the check after a crash, so it refuses the leadership while a checked voter can lead. */
+  readonly unchecked?: boolean | undefined;
   readonly fault: string;
   /** Why it makes no progress: its host is isolated, or the reason that the replica reports. */
   readonly waiting: string;
@@ -174,6 +176,7 @@ function memberFacts(around: Around, member: Member): MemberFacts {
     match: leads ? (leader?.info.commit ?? 0) : (progress?.match ?? 0),
     applied: info?.applied ?? 0,
     trouble,
+    unchecked: info?.unchecked,
     fault: info?.fault ?? "",
     waiting: apart === "" ? (info?.waiting ?? "") : apart,
   };

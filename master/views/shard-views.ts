@@ -10,6 +10,7 @@ import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import {
   explainShard,
+  largeShards,
   type Plan,
   type PlanView,
   type ShardHealth,
@@ -139,8 +140,9 @@ export function stallLines({ shards }: Plan): string[] {
   return firstOf(lines, "more; see drumline shard list --unhealthy");
 }
 
-/** What the states of shards do not say: which refuse writes, are not spread, or have a copy that does not end. */
-export function shardFindings({ view: { crowded = new Map() }, plan: { shards } }: Leading) {
+/** What the states of shards do not say: which refuse writes, are not spread, are large, or have a copy that does not end. */
+export function shardFindings({ view, plan: { shards } }: Leading) {
+  const { crowded = new Map() } = view;
   const refusing = shards
     .filter(({ refusal }) => refusal)
     .map((s) => `shard ${s.shardId} refuses writes: ${s.refusal}`);
@@ -156,6 +158,10 @@ export function shardFindings({ view: { crowded = new Map() }, plan: { shards } 
       ...firstOf(refusing, "more shards refuse writes; see drumline shard list"),
       ...firstOf(lagging, "more; see drumline op list"),
       ...(crowded.size > 0 ? [spread] : []),
+      ...firstOf(
+        largeShards(view).map(({ line }) => line),
+        "more keyspaces have large shards",
+      ),
     ],
   };
 }

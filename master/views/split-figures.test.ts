@@ -1,8 +1,10 @@
 /** The figures on which the alerts about splits are based. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/planner/planner-world.js";
 import { type Growth, growthOf } from "../db/index.js";
+import { shardFindings } from "./shard-views.js";
 import { splitFigures } from "./split-figures.js";
 
 test("a split is open until its shard runs again, and failures count while the keyspace should grow", () => {
@@ -19,7 +21,7 @@ test("a split is open until its shard runs again, and failures count while the k
     state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted, failures: 3 } });
     return splitFigures(world.view());
   };
-  assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, oversized: 0, retired: 1 });
+  assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, oversized: 0, large: 0, retired: 1 });
   assert.deepEqual([figures(3).failures, figures(2).failures], [3, 0]);
 });
 
@@ -36,4 +38,21 @@ test("a shard is oversized if only its pause keeps auto from splitting it", () =
     return splitFigures(world.view()).oversized;
   };
   assert.deepEqual([oversized("auto", 140, 60), oversized("auto", 140, 1), oversized(2, 140, 60)], [1, 0, 0]);
+});
+
+test("a keyspace with a fixed number of shards is warned before a split needs consent, unless no split helps", () => {
+  const world = World.ready(3);
+  world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: world.nowMs });
+  assert.ok(world.runUntil(() => world.whole && world.shards.size === 2, 20_000));
+  const warned = (...mebibytes: number[]): [number, string | undefined] => {
+    for (const [at, size] of mebibytes.entries())
+      Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, items: 1, sizeBytes: size * 2 ** 20 });
+    world.run(5_000);
+    const { shardNotes } = shardFindings({ view: world.view(), plan: world.lastPlan ?? assert.fail() });
+    return [splitFigures(world.view()).large, /drumline .*/.exec(shardNotes.join())?.[0]];
+  };
+  assert.deepEqual(warned(63, 63), [0, undefined]);
+  assert.deepEqual(warned(63, 64), [1, "drumline shard split 2"]);
+  assert.deepEqual(warned(140, 64), [2, "drumline shard split 1 --allow-pause"]);
+  assert.deepEqual(warned(140, 1), [0, undefined]);
 });

@@ -1,10 +1,10 @@
 /** Totals of the splits of all keyspaces, for metrics. */
 import { growthOf, type KeyspaceRecord, openSplits, retirementOf } from "../db/index.js";
-import { countOversized, type PlanView } from "../plan/index.js";
+import { countOversized, largeShards, type PlanView } from "../plan/index.js";
 
 /** All are 0 without a view, as on a master that does not lead. */
 export function splitFigures(view: PlanView | undefined) {
-  if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, oversized: 0, retired: 0 };
+  if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, oversized: 0, large: 0, retired: 0 };
   const { db, wallClockMs } = view;
   const open = openSplits(db);
   const most = (values: readonly number[]): number => values.reduce((a, b) => Math.max(a, b), 0);
@@ -13,6 +13,7 @@ export function splitFigures(view: PlanView | undefined) {
     oldestMs: most(open.map(({ begunAtMs }) => wallClockMs - begunAtMs)),
     failures: most([...db.keyspaces.values()].map(failuresOf)),
     oversized: countOversized(view),
+    large: largeShards(view).reduce((sum, { count }) => sum + count, 0),
     retired: [...db.splits.values()].filter(
       ({ shardId }) => retirementOf(db, shardId) && db.shards.get(shardId)?.tombstone === false,
     ).length,

@@ -47,6 +47,7 @@ export class WorldReplica {
   /** The speed that the leader reports for that snapshot. */
   bytesPerSecond?: number;
   trouble?: ApplyTrouble;
+  unchecked?: boolean;
   refusal?: WriteRefusal;
   /** The lag that the leader reports. */
   behindMs?: number;
@@ -106,6 +107,7 @@ export interface WorldShard {
   /** Reported with the load; default 1,000. */
   sizeBytes?: number;
   heapBytes?: number;
+  items?: number;
 }
 
 export class WorldModel {
@@ -466,6 +468,7 @@ export class WorldModel {
       pending: replica.match === 0 || replica.restoring === true,
       incomplete: !isLeader,
       ...(replica.trouble && { trouble: replica.trouble }),
+      ...(replica.unchecked && { unchecked: true }),
       ...(replica.refusal && { refusal: replica.refusal }),
       applied: replica.match,
       commit: isLeader ? shard.commit : replica.match,
@@ -514,12 +517,13 @@ export class WorldModel {
   }
 }
 
-function loadOf({ writesPerSecond = 0, sizeBytes = 1_000, heapBytes }: WorldShard): ShardLoad {
+function loadOf({ writesPerSecond = 0, sizeBytes = 1_000, heapBytes, items }: WorldShard): ShardLoad {
   return {
     writesPerSecond,
     readsPerSecond: 0,
     bytesPerSecond: 100 * writesPerSecond,
     sizeBytes,
+    ...(items && { items }),
     ...(heapBytes && { heapBytes }),
   };
 }

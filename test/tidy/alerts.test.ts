@@ -234,6 +234,7 @@ test("a fault makes a ticket even if its symptom keeps pausing, and the ticket e
     ["DisksNearlyFull", "drumline_master_disks_nearly_full"],
     ["ShardsNotSpread", "drumline_master_shards_not_spread"],
     ["ShardsBelowStrength", "drumline_master_shards_unhealthy"],
+    ["ShardsLarge", "drumline_master_shards_large"],
     ["ShardsOversized", "drumline_master_shards_oversized"],
     ["HostAway", "drumline_master_hosts_away"],
     ["MasterDown", "drumline_master_masters_away"],

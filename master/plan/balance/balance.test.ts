@@ -178,3 +178,24 @@ test("outside of its time window balancing stops, and says so; repairs continue"
   assert.ok(world.runUntil(() => apart(counts(world)) <= 2, LONG_MS));
   assert.ok(moves(world) > 0);
 });
+
+for (const [what, hostIds, during, after] of [
+  ["while it sends a snapshot", ["h3"], { copiedBytes: 1 }, { copiedBytes: undefined }],
+  ["to a replica that is not checked after a crash", ["h2", "h3"], { unchecked: true }, { unchecked: false }],
+] as const) {
+  test(`balance moves no leader ${what}`, () => {
+    const world = World.ready(3, many(12));
+    settled(world);
+    const replicas = hostIds
+      .flatMap((hostId) => [...(world.hosts.get(hostId)?.replicas.values() ?? [])])
+      .flatMap((ofShard) => [...ofShard.values()]);
+    for (const replica of replicas) Object.assign(replica, during);
+    for (const shard of world.shards.values()) {
+      shard.leader = [...shard.membership.voters].find(([, hostId]) => hostId === "h1")?.[0] ?? assert.fail();
+    }
+    world.run(2 * (CONFIG.calmMs + CONFIG.coolMs));
+    assert.equal(leaders(world).get("h1"), 12);
+    for (const replica of replicas) Object.assign(replica, after);
+    assert.ok(world.runUntil(() => leaders(world).get("h1") !== 12, CONFIG.calmMs + CONFIG.coolMs));
+  });
+}

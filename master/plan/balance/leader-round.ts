@@ -53,19 +53,21 @@ export function countOf({ counts }: Round, hostId: HostId): number {
 
 /**
  * Facts of a shard whose leader can transfer the leadership, without an open operation and without a recent transfer.
+ * A member that was away may get a snapshot without an operation, and a new term would discard what it has received.
  */
 export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
   if (ctx.cooling(`lead.${shard.shardId}`, ctx.view.config.coolMs)) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
-  return facts.leader === undefined || isLeaderStill(facts) ? undefined : facts;
+  if (facts.leader === undefined || isLeaderStill(facts)) return undefined;
+  return facts.leader.info.progress.some(({ copy }) => copy !== undefined) ? undefined : facts;
 }
 
 export type Candidate = ShardFacts["voters"][number];
 
 export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
   return facts.voters.filter((m) => {
-    if (ctx.isCold(m.hostId) || m.trouble !== undefined) return false;
+    if (ctx.isCold(m.hostId) || m.trouble !== undefined || m.unchecked === true) return false;
     return m.live && m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
   });
 }

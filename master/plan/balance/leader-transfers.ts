@@ -79,10 +79,10 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
     const state = ctx.host(m.hostId)?.state;
     if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
     if (ctx.remembers(choiceKey(facts, m))) return m;
-    // A host that is cold or receives large copies is a bad choice, and a slow one the last. All are better than a host
-    // that is taken out of use.
+    // A host that is cold or receives large copies is a bad choice, and a slow one or an unchecked replica the last.
+    // All are better than a host that is taken out of use.
     const isHindered = ctx.isCold(m.hostId) || ctx.incomingLarge(m.hostId) > 0;
-    const handicap = (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0) + (isHindered ? COLD_WEIGHT : 0);
+    const handicap = (ctx.slow.hosts.has(m.hostId) || m.unchecked ? SLOW_WEIGHT : 0) + (isHindered ? COLD_WEIGHT : 0);
     const leaders = ctx.leaders(m.hostId) + handicap;
     if (best !== undefined && leaders >= bestLeaders) continue;
     best = m;

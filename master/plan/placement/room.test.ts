@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { atOnce } from "../../../shared/sliced.js";
 import { join, many, moves } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
+import { STEP_MS, specOf, TIMING, World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { forecastDrain, orderMove, roomNotes } from "../index.js";
@@ -226,4 +226,20 @@ test("an operator's move and drain are accepted with a warning where the masters
   const { blocked, delayed, short } = atOnce(forecastDrain(view, view.detector.effectiveMs, ["h1"]));
   assert.deepEqual([blocked, short.size], [[], 0]);
   assert.match(delayed[0]?.text ?? "", /without room on the disk/);
+});
+
+test("status warns if the writes during a backup of objects on disk would fill a disk", () => {
+  const sized = new Sized("disk", 3, []);
+  const { world } = sized;
+  world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: world.nowMs });
+  assert.ok(sized.run(20_000, () => world.whole && world.shards.size === 2));
+  sized.fill(0.8, "h2");
+  const keyspace = world.state.keyspaces.get("main") ?? assert.fail();
+  const warned = (app: string, writesPerSecond: number): string[] => {
+    for (const shard of world.shards.values()) Object.assign(shard, { writesPerSecond, sizeBytes: 500 * MB });
+    sized.run(5_000);
+    world.state.keyspaces.set("main", { ...keyspace, spec: { ...keyspace.spec, app } });
+    return [...(sized.notes.match(/h\d(?=: during a backup)/g) ?? [])];
+  };
+  assert.deepEqual([warned("a:disk", 500), warned("a:disk", 5_000), warned("a", 5_000)], [[], ["h2"], []]);
 });

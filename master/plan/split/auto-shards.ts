@@ -20,10 +20,12 @@ import { whyUnfit } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { expectedPauseMs, PAUSE_MS_MAX, weightOf, weightText } from "./pause.js";
+import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightOf, weightText } from "./pause.js";
 
 /** The weight at which a shard is split. Reports lag by up to a quarter, so that is before it has 64 MiB. */
 export const AUTO_SPLIT_BYTES = 50_000_000;
+/** Operators are warned from this weight on. `auto` splits earlier, and a split needs consent at nearly twice as much. */
+const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
 /** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
 const NO_OUTAGE: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
@@ -80,6 +82,31 @@ export function countOversized(view: PlanView): number {
     .flatMap((keyspace) =>
       forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
     ).length;
+}
+
+/** One line for each keyspace, with any number of shards, that has shards which should be split soon. */
+export function largeShards(view: PlanView): { readonly count: number; readonly line: string }[] {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  return [...view.db.keyspaces.values()].flatMap((keyspace) => {
+    const { name, spec, isCopy, ranges } = keyspace;
+    if (isCopy === true || ranges.length >= SHARDS_MAX) return [];
+    // Only shards of objects report items, and only they can be split.
+    const large = forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(
+      ({ part, obstacle }) =>
+        part.weight >= LARGE_BYTES &&
+        part.slots > 1 &&
+        part.load?.items !== undefined &&
+        obstacle?.kind !== "fewObjects",
+    );
+    const [largest] = large;
+    if (largest === undefined) return [];
+    const { shardId, load } = largest.part;
+    const pauseMs = expectedPauseMs(load, storageOf(spec.app));
+    const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
+    const command = `drumline shard split ${shardId}${pauseMs > PAUSE_MS_MAX ? " --allow-pause" : ""}`;
+    const pause = `a split pauses it for ${pauseText(pauseMs)}`;
+    return { count: large.length, line: `keyspace ${name}: ${largest.reason}${others}; ${pause}: ${command}` };
+  });
 }
 
 function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {

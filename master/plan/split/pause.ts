@@ -13,6 +13,9 @@ const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_0
 /** However small an object, a row or a task is, it takes as long as this many bytes. */
 const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
 
+/** A busy host gives a split half of its time, and its disk also serves the other shards. */
+const BUSY_FACTOR = 2.5;
+
 /** The size of a shard or, if its items are small, the size of a shard of large items that takes as long to split. */
 export function weightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
   return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
@@ -21,6 +24,12 @@ export function weightOf(load: ShardLoad | undefined, storage: ObjectStorage): n
 export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
   return FIXED_MS + Math.ceil((weightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
+}
+
+/** Adds the pause on busy hosts, if that is long. Consent depends on the expected pause alone. */
+export function pauseText(expectedMs: number): string {
+  const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);
+  return `about ${secondsText(expectedMs)}${busyMs > PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
 }
 
 /** Names what the weight of a shard comes from. */

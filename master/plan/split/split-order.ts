@@ -17,7 +17,7 @@ import type { PlanContext } from "../context.js";
 import { passShard } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
-import { expectedPauseMs, PAUSE_MS_MAX, secondsText, weightText } from "./pause.js";
+import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js";
 import { splitOn, whyNoRoom } from "./room.js";
 
 /** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
@@ -104,7 +104,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} is split into two new shards on its hosts, with slots ${halves}`,
-      `it has ${weightText(leader.load, storage)}, so its calls wait for about ${secondsText(pauseMs)}`,
+      `it has ${weightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
     ],
     cautions,
   };

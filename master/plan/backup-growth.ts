@@ -1,0 +1,35 @@
+/**
+ * Forecasts how far the files of shards on disk grow during a backup. LMDB reuses no page while a reader is open, so
+ * every change takes new pages until its shard is saved. Any replica may be the one that is read.
+ */
+import type { Sliced } from "../../shared/sliced.js";
+import type { ShardLoad } from "../../shared/types/control.js";
+import type { HostId } from "../../shared/types/ids.js";
+import { storageOf } from "../../shared/types/storage.js";
+import type { PlanView } from "./types.js";
+
+/** A cautious speed of a backup beside calls. */
+const BACKUP_BYTES_PER_SECOND = 25_000_000;
+/** A change copies its leaf, and a part of the pages above it. */
+const CHANGE_BYTES = 8 * 1_024;
+
+/** By host. */
+export function* backupGrowth({ db, image }: PlanView): Sliced<Map<HostId, number>> {
+  const growth = new Map<HostId, number>();
+  const loadOf = (shardId: number): ShardLoad | undefined => image.lastLeaderOf(shardId)?.info.load;
+  for (const { spec, ranges } of db.keyspaces.values()) {
+    if (storageOf(spec.app) !== "disk") continue;
+    // All shards of a keyspace are pinned at once, and saved in turn. So on average one waits for half of the others.
+    const bytes = ranges.reduce((sum, { shardId }) => sum + (loadOf(shardId)?.sizeBytes ?? 0), 0);
+    for (const { shardId } of ranges) {
+      const { writesPerSecond = 0, bytesPerSecond = 0, sizeBytes = 0, items = 0 } = loadOf(shardId) ?? {};
+      const seconds = (bytes + sizeBytes) / 2 / BACKUP_BYTES_PER_SECOND;
+      const perSecond = bytesPerSecond + writesPerSecond * (CHANGE_BYTES + (items && sizeBytes / items));
+      for (const hostId of db.shards.get(shardId)?.confirmed?.voters.values() ?? []) {
+        growth.set(hostId, (growth.get(hostId) ?? 0) + seconds * perSecond);
+      }
+      yield;
+    }
+  }
+  return growth;
+}
