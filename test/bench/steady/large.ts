@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { crc32 } from "node:zlib";
 import type { LocalCluster, Member } from "../../../deploy/cli/local/local-cluster.js";
+import { isOpError } from "../../../shared/errors.js";
 import { eventually } from "../../kit/wait.js";
 import { type DiskUsage, diskUsageOf, privateMiB } from "../accounts/usage.js";
 import { backup, repair, startCluster } from "./drumline.js";
@@ -69,7 +70,8 @@ export function measureLarge(options: LargeOptions): Promise<LargePhase[]> {
       await values.probe();
       note(name);
       phases.push({ name, ...(await measure(cluster, new FixedLoad(options.rate, () => values.raise()), work[name])) });
-      note(JSON.stringify(phases.at(-1)));
+      note(JSON.stringify({ ...phases.at(-1), errors: [...values.errors] }));
+      values.errors.clear();
       assert.equal(cluster.liveHosts.length, hosts, "a host has ended");
       await rm(backups, { recursive: true, force: true });
     }
@@ -140,6 +142,8 @@ function filesOf({ dataDir }: Member): string[] {
 
 /** Knows what each value must be. */
 class Values {
+  /** The codes with which calls have failed. */
+  readonly errors = new Set<string>();
   readonly #store: LargeStore;
   readonly #sent: Uint32Array;
   readonly #acknowledged: Uint32Array;
@@ -167,7 +171,10 @@ class Values {
     const count = (this.#sent[number] ?? 0) + 1;
     this.#last = number;
     this.#sent[number] = count;
-    await this.#store.raise(number, count);
+    await this.#store.raise(number, count).catch((error: unknown) => {
+      this.errors.add(isOpError(error) ? error.code : String(error));
+      throw error;
+    });
     this.#acknowledged[number] = (this.#acknowledged[number] ?? 0) + 1;
   }
 
