@@ -315,7 +315,11 @@ test("a voter that runs on a sound host, but is not heard by its leader, stays u
   const [id, hostId] = [...shard.membership.voters].find(([voter]) => voter !== shard.leader) ?? assert.fail();
   const heardMs = world.nowMs;
   t.mock.method(shard.heardMs, "get", (replicaId: number) => (replicaId === id ? heardMs : world.nowMs));
-  const check = (): void => assert.ok(votersOf(world).length >= 3, `${votersOf(world)}`);
+  const { leader } = shard;
+  const check = (): void => {
+    assert.ok(votersOf(world).length >= 3, `${votersOf(world)}`);
+    if (newcomer(world) !== undefined) assert.notEqual(shard.leader, leader, "another leader sends the copy");
+  };
   runWith(world, [check], 5 * D);
   assert.equal(holds(world, numberOf(hostId)), false);
 });

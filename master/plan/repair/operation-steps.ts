@@ -341,14 +341,20 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation):
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
-/** When copies keep failing, the cause may be their sender. So each further one comes from another leader, if possible. */
+/**
+ * When copies keep failing, or a member that runs does not catch up, the cause may be the leader's own line. So the copy
+ * comes from another leader, if possible.
+ */
 function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
   const term = facts.leader?.info.term ?? 0;
   const key = `sender.${operation.operationId}`;
-  if ((facts.shard.failure?.count ?? 0) < SENDER_FAILURES || ctx.lowest(key, term) < term) return undefined;
+  const isSuspected =
+    (facts.shard.failure?.count ?? 0) >= SENDER_FAILURES ||
+    facts.members.some(({ unsound, condition }) => unsound === "behind" && condition !== "silent");
+  if (!isSuspected || ctx.lowest(key, term) < term) return undefined;
   const fits = (): boolean => true;
   if (!hasSuccessor(ctx, facts, fits) || ctx.held(`${key}.waits`, ctx.view.config.retryMs * 4)) return undefined;
-  const { actions } = handOver(ctx, facts, "the copies of this leader keep failing", fits);
+  const { actions } = handOver(ctx, facts, "members do not get their data from this leader", fits);
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
