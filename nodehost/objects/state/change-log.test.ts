@@ -48,6 +48,6 @@ test("the entry, the head and the items have these bytes", () => {
   };
   log.addRemoval(new Stored({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs));
   log.endEntry(Buffer.from("123456789"));
-  const parts = ["01028008030405", "a6f2d0df0c", "0b", "0000", "020174016b00010163"];
+  const parts = ["01028008030405", "a6f2d0df0c", "0e", "0000000000", "020174016b00010163"];
   assert.equal(hexOf(writeChangeLogHead(new ValueWriter(), log.head()).finish()), parts.join(""));
 });

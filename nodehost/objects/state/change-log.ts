@@ -7,7 +7,7 @@
  *   head     varints: id, log index of its entry, bound, first offset, time of that, offset of the tail, checksum; bytes
  *            of the tail
  *   segment  under the prefix `changes`: "c", log index of the entry, offset of its end, time → items
- *   item     u8 kind; for a checksum a varint; otherwise text type and text key, and for all kinds but state also a text
+ *   item     u8 kind; for a checksum a u32; otherwise text type and text key, and for all kinds but state also a text
  *            name, a varint count and texts of keys
  *
  * Invariants: no item spans two segments. The items of each entry begin with the checksum of all logged entries before
@@ -165,7 +165,7 @@ export class ChangeLog {
     const { r, start } = this.#segmentAt(offset);
     // In another history the offset may lie within an item.
     while (start + r.offset < offset) readItem(r, start);
-    return start + r.offset === offset && r.u8() === ItemKind.Checksum ? r.varint() : undefined;
+    return start + r.offset === offset && r.u8() === ItemKind.Checksum ? readChecksum(r) : undefined;
   }
 
   /** Yields the items from this offset on, which must not be trimmed. No entry may be applied meanwhile. */
@@ -198,7 +198,7 @@ export class ChangeLog {
 
   #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = NONE): void {
     const tail = this.#tail;
-    if (!this.#isInEntry) tail.u8(ItemKind.Checksum).varint(this.checksum);
+    if (!this.#isInEntry) writeChecksum(tail.u8(ItemKind.Checksum), this.checksum);
     this.#isInEntry = true;
     tail.u8(kind).text(type).text(key);
     if (kind !== ItemKind.State) writeTexts(tail.text(name), keys);
@@ -226,10 +226,19 @@ export class ChangeLog {
   }
 }
 
+/** Of fixed width, so that offsets depend only on what has changed. */
+function writeChecksum(w: ValueWriter, checksum: number): void {
+  for (let shift = 0; shift < 32; shift += 8) w.u8((checksum >>> shift) & 0xff);
+}
+
+function readChecksum(r: ValueReader): number {
+  return (r.u8() | (r.u8() << 8) | (r.u8() << 16) | (r.u8() << 24)) >>> 0;
+}
+
 /** Undefined for a checksum. `start` is the offset of what `r` reads. */
 function readItem(r: ValueReader, start: number): ChangeItem | undefined {
   const kind = r.u8();
-  if (kind === ItemKind.Checksum) return void r.varint();
+  if (kind === ItemKind.Checksum) return void readChecksum(r);
   const [type, key] = [r.text(), r.text()];
   const name = kind === ItemKind.State ? "" : r.text();
   return { kind, type, key, name, keys: kind === ItemKind.State ? NONE : readTexts(r), end: start + r.offset };

@@ -132,7 +132,7 @@ test("a cursor expires when the log was trimmed or off, in another keyspace, and
   await assert.rejects(objects.changes({ after }).next(), { ...EXPIRED, message: /older than the change log/ });
   const { bytes, sinceMs } = await log();
   assert.ok(bytes >= 1024 && bytes < 1200, `${bytes} bytes`);
-  assert.ok(Math.abs((objects.now - sinceMs) / 1_000 - bytes / 14) < 3, "each second has added 14 bytes");
+  assert.ok(Math.abs((objects.now - sinceMs) / 1_000 - bytes / 13) < 3, "each second has added 13 bytes");
   const beforeOff = await cursorOf(objects);
   await objects.setChangeLog(0);
   await assert.rejects(objects.changes({ after: beforeOff }).next(), { ...EXPIRED, message: /turned off/ });
