@@ -8,7 +8,8 @@
  * - At `caughtUp` a reader has each import that was acknowledged before it asked. There, and at each mark, every shelf
  *   has the rows of its state.
  * - Within one loop no revision falls.
- * - A cursor expires only if it is further behind than the bound of the log, and no log is much larger than that bound.
+ * - A cursor expires if its changes were trimmed, and only if it is further behind than the bound of the log.
+ * - No log is much larger than that bound.
  */
 import assert from "node:assert/strict";
 import { FEED_PAGE } from "../../nodehost/objects/admin/feed-page.js";
@@ -85,6 +86,8 @@ export class FeedReaders {
 
   /** Call it when nothing changes any more. It turns the log off, and removes the shelves. */
   async check(): Promise<void> {
+    // The last change may have been a moment ago, and a reader asks once more after it.
+    await this.#objects.pause(500);
     const requests = this.#requests;
     await this.#objects.pause(1_500);
     assert.equal(this.#requests, requests, "an idle reader polls");
@@ -158,7 +161,9 @@ export class FeedReaders {
   async #loop(mirror: Mirror, cursors: string[], asRecords: boolean): Promise<void> {
     let acknowledged = [...this.#lasting];
     mirror.revisions.clear();
+    const isTrimmed = this.#isTrimmed(cursors.at(-1));
     for await (const batch of new Feed(this.#port(), { after: cursors.at(-1) }, asRecords).batches()) {
+      assert.ok(!isTrimmed, "a reader continues although its next changes were trimmed");
       mirror.apply(batch.changes);
       cursors.push(batch.cursor);
       if (batch.caughtUp || batch.mark !== undefined) mirror.checkShelves();
@@ -170,6 +175,13 @@ export class FeedReaders {
       if (this.#isTroubled) await this.#objects.pause(this.#int(300));
       acknowledged = [...this.#lasting];
     }
+  }
+
+  #isTrimmed(cursor: string | undefined): boolean {
+    const positions = cursor === undefined ? [] : [...decodeCursor(cursor, undefined).values()].map(decodePosition);
+    return positions.some(({ shardId, offset }) =>
+      this.#objects.machines([shardId]).some(({ changeLog }) => offset < (changeLog?.start ?? 0)),
+    );
   }
 
   #checkBehind(cursor: string | undefined, error: Error): void {
