@@ -71,6 +71,7 @@ test("every mark is right after kills, a failed write, a split and a gap, and a 
       for (const size of ["off", "4MiB"]) await bank.type(`npx drumline keyspace change main --change-log ${size}`);
     const archiver = bank.archiver();
     await eventually("the archiver has begun", () => /beginning|continuing/.test(archiver.output));
+    if (kills > 3 && kills % 2 === 1) await bank.nextMark(archiver);
     await pause(random.next() ** 2 * (kills < 3 ? 200 : 4_000));
     assert.ok(archiver.running && !archiver.output.includes("damaged"), archiver.output);
     archiver.signal("SIGKILL");

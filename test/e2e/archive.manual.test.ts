@@ -1,7 +1,9 @@
-/** The archive of a million objects in a small heap. It prints the figures of docs/performance.md. */
+/** The archive of a million objects in a small heap. It prints its times, and the age of the last mark. */
 import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { ArchiveWriter } from "../../deploy/cli/object/archive/writer.js";
 import { readerOf } from "../kit/archives.js";
 import { accounts, Bank, Depositors } from "./kit-archive.js";
 
@@ -46,4 +48,22 @@ test("the first listing of a million objects, and their export at a time, run in
   depositors.check(bank.read("all.jsonl"), mark);
   const changed = [...bank.read("changed.jsonl").values()];
   assert.ok(changed.length > 0 && changed.every(({ state }) => Object(state).balance > 0));
+});
+
+test("a base ends at 1 GiB, and one collection of that size is exported in a heap of 256 MiB", async (t) => {
+  const bank = await Bank.create(t);
+  mkdirSync(bank.archive);
+  const writer = new ArchiveWriter(readerOf(bank.archive), { keyspace: "main", keepMs: 1e9, now: Date.now, note() {} });
+  const object = { type: "room", key: "a", removed: false, reset: false, version: 1, state: {} } as const;
+  const value = "x".repeat(1_000_000);
+  for (let key = 1; key <= 1_074; key++) {
+    const collections = { log: { last: key, cleared: false, set: [{ key, value, version: 1 }], deleted: [] } };
+    const [changes, mark] = [[{ ...object, revision: key, collections }], { fromMs: Date.now(), toMs: Date.now() }];
+    assert.equal(writer.add({ changes, cursor: "", caughtUp: true, mark }), key < 1_074);
+  }
+  bank.env["NODE_OPTIONS"] = "--max-old-space-size=256";
+  assert.match(
+    await bank.type("npx drumline object export main --from archive | tail -n 1"),
+    /"separateRows":{"log":1074}/,
+  );
 });

@@ -81,7 +81,6 @@ function recordOf(line: string, place: string): ObjectRecord {
     wakeAt,
     expireAt,
     revision: _,
-    ifRevision,
     ...rest
   } = Object(valueFromJson(json, place));
   const { timers, collections, separateRows, separateTimers, collection, rows, wakeVersion, wakeSeed, ...others } =
@@ -90,7 +89,7 @@ function recordOf(line: string, place: string): ObjectRecord {
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
-  const [other] = Object.keys(others);
+  const [other] = Object.keys(others).filter((name) => name !== "ifRevision");
   if (other !== undefined)
     throw invalid(
       `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers, revision, ifRevision`,
@@ -102,7 +101,8 @@ function recordOf(line: string, place: string): ObjectRecord {
     if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
-    ...(ifRevision !== undefined && { ifRevision }),
+    // The import refuses an ifRevision without a value, so that must not get lost here.
+    ...others,
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),
     ...(expireAt !== undefined && { expireAt }),

@@ -10,7 +10,12 @@ import { TestObjects } from "../../testkit/test-objects.js";
 const Account = defineObject("account", {
   initial: () => ({ n: 0 }),
   collections: { notes: collection() },
+  alarm() {},
   commands: {
+    move({ schedule, wakeAt, expireAt, now }, what: string, ms: number) {
+      if (what === "timer") schedule("later", now + ms, "add", 1);
+      else (what === "alarm" ? wakeAt : expireAt)(now + ms);
+    },
     add: ({ state }, n: number) => (state.n += n),
     note: ({ collections }, text: string) => void collections.notes.set("a", text),
     plan: ({ schedule, now }) => schedule("later", now + 1e9, "add", 1),
@@ -47,15 +52,27 @@ test("ifRevision replaces only the objects that have not changed, and the import
   }
 });
 
-test("the same log index in another history is another revision, and a bare index is refused", async () => {
+test("a command that only moves the alarm, a timer or the expiry changes the revision", async () => {
+  const objects = new TestObjects([Account]);
+  const move = (ms: number) =>
+    Promise.all(["alarm", "timer", "expiry"].map((what) => objects.object(Account, what).move(what, ms)));
+  await move(1e9);
+  const records = await corrections(objects);
+  await move(2e9);
+  assert.equal((await objects.import(records, {})).conflicts?.length, 3);
+});
+
+test("the same log index in another history is another revision, and a bare index or no value is refused", async () => {
   const [one, other] = [new TestObjects([Account]), new TestObjects([Account])];
   await one.object(Account, "a").add(1);
   await other.object(Account, "a").add(2);
   const { revision } = await one.inspect("account", "a");
   assert.equal((await other.inspect("account", "a")).revision, revision);
   assert.equal((await other.import(await corrections(one), {})).imported, 0);
-  const record = { type: "account", key: "a", state: {}, ifRevision: revision as never };
-  await assert.rejects(one.import([record]), /record 1: ifRevision of account "a"/);
+  for (const wrong of [revision, null, undefined]) {
+    const record = { type: "account", key: "a", state: {}, ifRevision: wrong as never };
+    await assert.rejects(one.import([record]), /record 1: ifRevision of account "a"/);
+  }
 });
 
 test("a correction that would delete rows gets the warning of replace", async () => {

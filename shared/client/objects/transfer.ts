@@ -461,7 +461,7 @@ class Pass {
 
 /** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
-  const { type, key, state: value, version = null, wakeAt = null, ifRevision = null } = Object(given);
+  const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = nameOf(given);
   const state = encodeValue(checkState(value, `the state of ${what}`), "state");
   if (state.length > LIMITS.objectStateBytesMax) {
@@ -474,7 +474,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
   }
-  if (ifRevision !== null) checkRevision(ifRevision, what);
+  // Not even null counts as missing: jq makes it from an export without revisions, and `replace` would then overwrite.
+  if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const exact = encodeWith(value, "state", EXACT);
   const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkProvenance(
@@ -489,7 +490,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
     ...states,
     ...(version !== null && { version }),
     ...alarm,
-    ...(ifRevision !== null && { ifRevision }),
+    ...(ifRevision !== undefined && { ifRevision }),
   };
 }
 

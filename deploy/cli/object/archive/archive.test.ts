@@ -222,3 +222,23 @@ test("keep deletes only bases that no time within it needs, and never the last o
   }
   assert.equal(basesIn(directory).length, 2);
 });
+
+const FORMAT_1 = `{"archive":1,"keyspace":"main","base":"base-2020-01-01T00-00-00.000Z","file":1,"crc":"9ac983ea"}
+{"type":"box","key":"ü","revision":9,"removed":false,"version":2,"state":{"n":{"$bigint":"1"}},"reset":true,"collections":{"log":{"last":2,"cleared":false,"set":[{"key":1,"value":"a","version":1},{"key":2,"value":"b","version":2}],"deleted":[]}}}
+{"cursor":"c","mark":{"from":"2020-01-01T00:00:01.000Z","to":"2020-01-01T00:00:02.000Z"},"crc":"f514ace3"}
+{"end":true,"crc":"6ac72288"}
+`;
+
+test("golden bytes of format 1 are read, and only a row of another version names it", async () => {
+  const directory = await tempDir();
+  const base = join(directory, "base-2020-01-01T00-00-00.000Z");
+  fs.mkdirSync(base);
+  fs.writeFileSync(join(base, "000001.jsonl"), FORMAT_1);
+  const rows = [
+    { key: 1, value: "a", version: 1 },
+    { key: 2, value: "b" },
+  ];
+  assert.deepEqual(exportOf(directory, {}).records, [
+    { type: "box", key: "ü", version: 2, state: { n: 1n }, collections: { log: { last: 2, rows } } },
+  ]);
+});
