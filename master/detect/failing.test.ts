@@ -20,3 +20,17 @@ function accuse(isolated: readonly string[]): number {
 test("a host that is cut off does not make a sound one look failing", () => {
   assert.deepEqual([[], ["witness"], ["target"], ["witness", "target"]].map(accuse), [1, 0, 1, 1]);
 });
+
+test("a host that has lately kept failing is believed about a silent peer, but not about one that reports", () => {
+  const nowMs = TIMING.steadyMs + TIMING.downMs;
+  const absences = [0, nowMs].map((reportedMs) => {
+    const witness = new TrackedHost("witness", TIMING, 0, 0);
+    witness.lapses.noteCrash(0, 1);
+    witness.fail(1);
+    assert.deepEqual([witness.fails(nowMs), witness.isAvoided(nowMs)], [false, true]);
+    const target = Object.assign(new TrackedHost("target", TIMING, 0, 0), { reportedMs });
+    noteMissed(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, nowMs);
+    return target.lapses.summary(nowMs).absences;
+  });
+  assert.deepEqual(absences, [1, 0]);
+});

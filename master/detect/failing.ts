@@ -17,9 +17,12 @@ import type { DetectTiming } from "./timing.js";
 export function noteMissed(witness: TrackedHost, target: TrackedHost, peer: SilentPeer, nowMs: number): void {
   const fromMs = Math.max(nowMs - peer.silentMs, target.expectedFromMs);
   if (target.stopping || target.inMaintenance || fromMs >= nowMs) return;
+  const hasReported = target.reportedMs - fromMs > peer.silentMs / 2;
   // The host has reported during this silence, and accepts connections. So only its replica does not run.
-  if (peer.unreachable !== true && target.reportedMs - fromMs > peer.silentMs / 2) return;
+  if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(witness.hostId, nowMs);
+  // Once its replicas have left, nobody misses a host whose link still fails. So its link stays in doubt while it is avoided.
+  if (hasReported && witness.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(witness, target, nowMs)) target.lapses.noteMissed(fromMs, nowMs, target.reportedMs);
 }
 
