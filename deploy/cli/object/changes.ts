@@ -137,7 +137,7 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
       if (!isOpError(error)) throw error;
       if (signal.aborted) return;
       if (error.code === "DL_ERR_CURSOR_EXPIRED" && sink.onGap !== undefined) sink.onGap(error.message);
-      else if (!hasAnswered || !(error.retryable || error.outcome === "unknown")) throw error;
+      else if (!hasAnswered || !mayPass(error)) throw error;
       else if (outage !== error.code) {
         call.output.note(escaped(`warning: the feed is interrupted, and keeps trying: ${error.message}`));
         outage = error.code;
@@ -145,4 +145,9 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
       await sleep(POLL_MS);
     }
   }
+}
+
+/** A restore deletes the keyspace before it creates it again. */
+function mayPass({ retryable, outcome, code }: OpError): boolean {
+  return retryable || outcome === "unknown" || code === "DL_ERR_KEYSPACE_NOT_FOUND";
 }

@@ -3,7 +3,7 @@
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -16,7 +16,7 @@ import { typesOf, withKeyspace } from "../common/objects.js";
 import { progressOn } from "../common/progress.js";
 import { foldArchive } from "./archive/export.js";
 import type { ObjectName } from "./archive/fold.js";
-import type { Mark } from "./archive/format.js";
+import { BASE_NAME, type Mark } from "./archive/format.js";
 import { ArchiveReader, basesIn } from "./archive/reader.js";
 import { LineSorter } from "./archive/sorter.js";
 import { ImportFile } from "./import.js";
@@ -90,7 +90,7 @@ export async function exportObjects(
 
 function isArchive(from: string): boolean {
   try {
-    return basesIn(from).length > 0;
+    return BASE_NAME.test(basename(from)) || basesIn(from).length > 0;
   } catch {
     // It may name a backup that only the masters can read.
     return false;

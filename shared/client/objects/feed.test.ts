@@ -9,6 +9,8 @@ import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { volume } from "../../../test/kit/volume.js";
+import { OpError } from "../../errors.js";
+import { Feed } from "./feed.js";
 import { decodeCursor, encodeCursor } from "./feed-cursor.js";
 
 const Note = defineObject("note", {
@@ -163,4 +165,16 @@ test("the form of a cursor stays", () => {
   const numbers = { logId: 1, shardId: 2, lineage: 3, slots: 4, offset: 5, seen: 11, checksum: 7 };
   assert.deepEqual(decodePosition(position), { ...numbers, afterKey: undefined, listing });
   for (const at of position.keys()) assert.throws(() => decodePosition(position.subarray(0, at)), INVALID);
+});
+
+test("a shard that a restore has deleted gives an error after which the reader tries again", async () => {
+  const gone = new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
+  const port = {
+    route: { call: () => Promise.reject(gone), watch: () => assert.fail() },
+    successors: () => Promise.reject(gone),
+    closed: new AbortController().signal,
+    shards: async () => [{ shardId: 1, firstSlot: 0, lastSlot: 1 }],
+    now: () => 0,
+  };
+  await assert.rejects(new Feed(port, {}, false).batches().next(), { retryable: true, cause: gone });
 });

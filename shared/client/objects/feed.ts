@@ -7,7 +7,7 @@
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
-import { hasReason, OpError } from "../../errors.js";
+import { hasReason, isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { isBytes } from "../../kinds.js";
 import type {
@@ -138,7 +138,11 @@ export class Feed {
         if (batch.caughtUp) await this.#pause(startMs);
       }
     } catch (error) {
-      if (!signal.aborted) throw explainOldHost(error);
+      if (signal.aborted) return;
+      if (!isOpError(error) || error.code !== "DL_ERR_SHARD_NOT_FOUND") throw explainOldHost(error);
+      // The reader has named no shard. Its next loop finds the shards that have taken this one's place.
+      const detail = "a shard of the keyspace is gone, as during a restore; start again with the last cursor";
+      throw new OpError("DL_ERR_SHARD_NOT_READY", detail, { cause: error });
     } finally {
       end();
       for (const reason of reasons) reason?.removeEventListener("abort", end);

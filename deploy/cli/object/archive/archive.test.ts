@@ -43,6 +43,7 @@ const Box = defineObject("box", {
         schedule(`t${collections.log.append("x".repeat(900))}`, now + DAY_MS, "note", "y".repeat(900));
     },
     note(_, _value: unknown) {},
+    cancel: ({ unschedule }) => void unschedule("t0"),
     end: ({ remove }) => remove(),
   },
 });
@@ -135,6 +136,17 @@ test("every mark exports the objects of its time, and knows which changed later,
   }
 });
 
+test("an object has changed if only its timer was cancelled", async (t) => {
+  const { directory, objects, mark } = await open(t);
+  for (const key of ["before", "after", "never"]) await objects.object(Box, key).act(7, 0);
+  await mark();
+  await objects.object(Box, "before").cancel();
+  const at = await mark();
+  await objects.object(Box, "after").cancel();
+  await mark();
+  assert.deepEqual([...exportOf(directory, { at, changedAfter: at }).objects.keys()], ["after"]);
+});
+
 test("many rows and timers come before their object, and an import takes them", async (t) => {
   const { directory, objects, marks, mark } = await open(t);
   for (let n = 0; n < 4; n++) {
@@ -191,6 +203,9 @@ test("a copy of the finished files exports its last mark, and says how old that 
   assert.deepEqual(objects, marks.get(before));
   assert.match(notes.join(), /warning: .* 25 s before --at/);
   assert.throws(() => exportOf(directory, { at: "2019-01-01 10:00" }), /first mark is at 2020-01-01T00:00:25/);
+  assert.match(exportOf(directory, { at: before, changedAfter: before }).notes.join(), /warning: .* are missing/);
+  assert.match(exportOf(directory, { at: "2999-01-01 10:00" }).notes.join(), /warning: --at is in the future/);
+  assert.throws(() => exportOf(join(directory, basesIn(directory)[0] ?? ""), {}), /expected the directory above/);
   assert.throws(() => exportOf(directory, { type: "bag" }), /has box/);
   assert.throws(() => new ArchiveReader(directory, "other", () => {}).markAt(Date.now()), /of keyspace main/);
 });

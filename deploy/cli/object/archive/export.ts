@@ -1,10 +1,11 @@
 /** `object export --from --at`: the objects at a mark of an archive, without masters or hosts. */
 
+import { basename, dirname } from "node:path";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
 import { invalid } from "../../../../shared/input/arguments.js";
 import { spanText } from "../../../../shared/text/duration.js";
 import { Fold } from "./fold.js";
-import { type Mark, timeOfBase } from "./format.js";
+import { BASE_NAME, type Mark, timeOfBase } from "./format.js";
 import { type ArchiveReader, isMarked, type Marked } from "./reader.js";
 import type { LineSorter } from "./sorter.js";
 import { parseTime, timeText } from "./time.js";
@@ -41,6 +42,10 @@ export function foldArchive(
     const since = changedAfter === at ? end : chooseMark(archive, "--changed-after", changedAfter, note);
     const ends = archive.bases.flatMap((base) => (base < since.header.base ? [] : (lastMarkOf(archive, base) ?? [])));
     note(`only objects that changed between the marks at ${since.mark.to} and ${ends.at(-1)?.mark.to} are exported`);
+    const ageMs = Date.now() - Date.parse((ends.at(-1) ?? since).mark.from);
+    if (ageMs > STALE_MS) {
+      note(`warning: the changes of the last ${spanText(ageMs)} are missing: check that object changes is running`);
+    }
     for (const until of ends) {
       const laterFrom = until.header.base === since.header.base ? since.bytes : 0;
       const isInLastBase = until === ends.at(-1);
@@ -62,9 +67,12 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   const timeMs = parseTime(flag, word, Date.now());
   const [oldest] = archive.bases;
   if (oldest === undefined) {
+    if (BASE_NAME.test(basename(archive.directory))) {
+      throw invalid(`--from is one base of an archive, expected the directory above it: ${dirname(archive.directory)}`);
+    }
     throw invalid(`--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`);
   }
-  note(`${flag} is read as ${timeText(timeMs)}`);
+  if (word !== "now") note(`${flag} is read as ${timeText(timeMs)}`);
   // The clock of the archiver may be ahead of this one.
   const found = archive.markAt(word === "now" ? Number.POSITIVE_INFINITY : timeMs);
   if (found === undefined) {
@@ -76,7 +84,10 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   const { from, to } = found.mark;
   note(`its mark has all that was acknowledged before ${from}, and nothing from after ${to}`);
   const ageMs = timeMs - Date.parse(from);
-  if (ageMs > STALE_MS) note(`warning: the archive has no mark in the ${spanText(ageMs)} before ${flag}`);
+  if (timeMs - Date.now() > STALE_MS) note(`warning: ${flag} is in the future: check its date and its time zone`);
+  else if (ageMs > STALE_MS) {
+    note(`warning: the archive has no mark in the ${spanText(ageMs)} before ${word === "now" ? word : flag}`);
+  }
   return found;
 }
 

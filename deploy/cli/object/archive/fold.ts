@@ -74,7 +74,9 @@ export class Fold {
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: Period): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
-    this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase])}`);
+    // The end of a timer keeps the revision.
+    const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
+    this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase, endsTimer])}`);
   }
 
   *lines(onlyChanged: boolean, listener: FoldListener): Generator<string> {
@@ -173,11 +175,11 @@ class FoldedObject {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
   }
 
-  #addHistory(stamp: string, [isLater, isInLastBase]: readonly boolean[]): void {
+  #addHistory(stamp: string, [isLater, isInLastBase, endsTimer]: readonly boolean[]): void {
     if (this.#hasEarlierStamp) return;
     // An object that was removed between two bases has no removal in either.
     this.#lastStamp ??= isInLastBase ? stamp : "";
-    this.#isWanted ||= stamp !== this.#lastStamp;
+    this.#isWanted ||= stamp !== this.#lastStamp || Boolean(isLater && endsTimer);
     this.#hasEarlierStamp = !isLater;
   }
 
