@@ -103,6 +103,7 @@ export class FeedReaders {
     }
     this.close();
     await this.#setBound(0);
+    for (const shardId of shardIds) await this.#claimStaged(shardId);
     for (const shardId of shardIds)
       await this.#objects.operate(shardId, "amend", { action: "remove", type: "shelf", dryRun: false });
     await this.#objects.pause(500);
@@ -115,6 +116,15 @@ export class FeedReaders {
 
   #int(bound: number): number {
     return this.#objects.cluster.world.random.int(bound);
+  }
+
+  /** The rows of an import that a split has overtaken would stay until long after the run. */
+  async #claimStaged(shardId: number): Promise<void> {
+    for (const id of this.#objects.machines([shardId])[0]?.data.stagedIds(this.#imports) ?? []) {
+      const collections = [{ name: "left", last: 0, rows: [], staged: { id, parts: 1 } }];
+      const records = [{ type: "shelf", key: id, state: encodeValue({}, "state"), collections }];
+      await this.#objects.operate(shardId, "import", { records, replace: true });
+    }
   }
 
   async #setBound(bytes: number): Promise<void> {
