@@ -76,6 +76,7 @@ export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["objects", "objects.js"],
   ["objects-data", "objects-data.js"],
   ["objects-effects", "objects-effects.js"],
+  ["objects-feed", "objects-feed.js"],
   ["objects-queue", "objects-queue.js"],
   ["open", "accounts/open-main.js"],
   ["pages", "pages.js"],
