@@ -143,6 +143,7 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
   const [answering, asked, problems] = [new Set<ShardId>(), new Set<ShardId>(), new Map<ShardId, string>()];
   const isSettled = (shardId: ShardId): boolean => {
     if (answering.has(shardId)) return true;
+    if (readiness.isStarting(shardId) && host.machineOf(shardId) === undefined && faultOf(host) === "") return false;
     const isRunning = shardId !== 0 && host.machineOf(shardId) !== undefined;
     const isBroken = isRunning ? host.getShardInfo(shardId, { skipStateHash: true }).fault !== "" : stored.has(shardId);
     const problem = faultOf(host) || (isBroken ? readiness.why : isRunning ? "" : whyNotStarted(starting, shardId));

@@ -70,3 +70,23 @@ test("a replica that cannot start is named, until it runs or its data is removed
   }
   await cluster.close();
 });
+
+test("a new replica whose start is in progress does not count as failed", async () => {
+  const cluster = await openThree();
+  const { world } = cluster;
+  const host = cluster.host(0);
+  const open = () => new Promise<number>((resolve) => cluster.env.timers.after(5_000, () => resolve(0)));
+  const nothing = async (): Promise<void> => {};
+  const snapshots = { prepareSnapshot: () => {}, saveSnapshot: nothing, recoverFromSnapshot: nothing };
+  const machine = { ...snapshots, open, sync: nothing, update: async () => [], lookup: nothing, close: nothing };
+  const config = { shardId: 7, replicaId: 1 };
+  const started = host.startOnDiskReplica(new Map([[1, host.raftAddress]]), false, () => machine, config);
+  await world.run(1_000);
+  const readiness = host.watchReadiness();
+  await world.run(1_000);
+  assert.deepEqual([readiness.why, readiness.isStarting(7)], ["shard 7 replica 1 is starting", true]);
+  await world.until(started);
+  await world.until(readiness.whenReady);
+  assert.equal(readiness.isStarting(7), false);
+  await cluster.close();
+});

@@ -18,7 +18,7 @@ const NAMED_MAX = 20;
 const LEFT = ["removed", "superseded"];
 
 export interface ReadinessOptions {
-  readonly engine: Pick<Engine, "replica" | "restarts" | "closed">;
+  readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy">;
   readonly logDb: Pick<LogDb, "list" | "state">;
   readonly env: Pick<Env, "now" | "timers">;
   readonly calls: Pick<Calls, "read">;
@@ -40,6 +40,7 @@ export class Readiness {
   readonly whenReady: Promise<void>;
   readonly #options: ReadinessOptions;
   readonly #pending = new Set<Pending>();
+  readonly #starting = new Set<ShardId>();
   readonly #timer: TimerHandle;
   #onReady = (): void => {};
   #why = "";
@@ -61,7 +62,13 @@ export class Readiness {
     return this.#why;
   }
 
+  /** A replica is stored before it runs. True if `why` names this shard only for that reason. */
+  isStarting(shardId: ShardId): boolean {
+    return this.#starting.has(shardId);
+  }
+
   #check(): void {
+    this.#starting.clear();
     if (this.#options.engine.closed) {
       this.#timer.cancel();
       return;
@@ -99,8 +106,11 @@ export class Readiness {
 
   #whyDown({ shardId }: Pending, replica: Replica | undefined): string {
     const { engine, failures } = this.#options;
-    const why = replica?.fault ?? engine.restarts.get(shardId)?.code ?? failures?.get(shardId) ?? "it has no app here";
-    return `cannot start: ${why.replace(/\s+/g, " ")}`;
+    const why = replica?.fault ?? engine.restarts.get(shardId)?.code ?? failures?.get(shardId);
+    if (why !== undefined) return `cannot start: ${why.replace(/\s+/g, " ")}`;
+    if (!engine.isBusy(shardId)) return "cannot start: it has no app here";
+    this.#starting.add(shardId);
+    return "is starting";
   }
 
   /** Empty if the shard has no leader. The replica stays pending then, in case that one appears in time. */

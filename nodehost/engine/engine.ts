@@ -296,6 +296,11 @@ export class Engine {
     }
   }
 
+  /** Whether a start, stop or removal of the shard is in progress. */
+  isBusy(shardId: ShardId): boolean {
+    return this.#locks.has(shardId);
+  }
+
   /** Resolves when no start, stop or removal of the shard is in progress. */
   whenFree(shardId: ShardId): Promise<void> {
     return this.#locks.whenFree(shardId);
