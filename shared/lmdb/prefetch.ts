@@ -11,13 +11,25 @@ const SAMPLE_MS = 10;
 /** The page cache counts as cold for this long after a page fault that has read from a disk. */
 const COLD_MS = 10_000;
 
+/** All files share one sample, because the system call visits every thread. */
+const sample = { faults: 0, takenMs: Number.NEGATIVE_INFINITY };
+
+function majorFaults(): number {
+  const nowMs = performance.now();
+  if (nowMs - sample.takenMs >= SAMPLE_MS) {
+    sample.faults = process.resourceUsage().majorPageFault;
+    sample.takenMs = nowMs;
+  }
+  return sample.faults;
+}
+
 /**
  * Returns a function that tells whether any thread of the process has lately waited for a mapped page. While all data
  * is in the page cache, a prefetch would only cost time.
  */
 export function watchPageFaults(
   startsCold: boolean,
-  { now, count } = { now: () => performance.now(), count: () => process.resourceUsage().majorPageFault },
+  { now, count } = { now: () => performance.now(), count: majorFaults },
 ): () => boolean {
   let [faults, sampledMs] = [count(), now()];
   let coldUntilMs = sampledMs + (startsCold ? COLD_MS : 0);

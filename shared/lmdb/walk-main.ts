@@ -1,10 +1,10 @@
 /**
- * Child process of walk.ts: reads a whole LMDB environment. Arguments: directory, "read" or "write". It tells on stdout
- * how far it got (walk-steps.ts), and on stderr what stopped it.
+ * Child process of walk.ts: reads a whole LMDB environment. Arguments: directory, and "read", "abort" or "write" for what
+ * becomes of a change. It tells on stdout how far it got (walk-steps.ts), and on stderr what stopped it.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { join } from "node:path";
-import { open, type RootDatabase } from "lmdb";
+import { ABORT, open, type RootDatabase } from "lmdb";
 import { errorText, isDiskFull } from "../errors.js";
 import { commitLmdb } from "./commit.js";
 import { isSystemFailure, openLmdb } from "./open.js";
@@ -14,6 +14,8 @@ import { WalkStep } from "./walk-steps.js";
 type Db = RootDatabase<Uint8Array | number, Buffer>;
 
 const COMMITS = 4;
+/** LMDB searches far into its list of free pages for a gap of this size. */
+const ABORTED_BYTES = 4 * 1024 * 1024;
 const KEY = Buffer.from("~");
 /** At most the size of a page, so that each page of a value is read. */
 const STRIDE_BYTES = 512;
@@ -63,20 +65,30 @@ async function commitSome(db: Db, directory: string, fill: number): Promise<void
   }
 }
 
-async function walk(directory: string, mayWrite: boolean): Promise<void> {
+/** Takes pages from the list of free pages, and leaves the file as it is. */
+function abortOne(db: Db): void {
+  db.transactionSync(() => {
+    db.putSync(KEY, new Uint8Array(ABORTED_BYTES));
+    return ABORT;
+  });
+}
+
+async function walk(directory: string, mode: string): Promise<void> {
+  const mayWrite = mode !== "read";
   // lmdb may crash on a file that it cannot open, which would look like damage.
-  accessSync(join(directory, "data.mdb"), constants.R_OK);
+  accessSync(join(directory, "data.mdb"), constants.R_OK | (mayWrite ? constants.W_OK : 0));
   writeSync(STDOUT, WalkStep.Begun);
   const db: Db = mayWrite
     ? await openLmdb(directory, CODING)
     : open({ ...lmdbOptions(directory), ...CODING, readOnly: true });
   const sum = readAll(db);
-  if (mayWrite) await commitSome(db, directory, sum % 256);
+  if (mode === "write") await commitSome(db, directory, sum % 256);
+  if (mode === "abort") abortOne(db);
   await db.close();
 }
 
 try {
-  await walk(process.argv[2] ?? "", process.argv[3] === "write");
+  await walk(process.argv[2] ?? "", process.argv[3] ?? "read");
   writeSync(STDOUT, WalkStep.Sound);
 } catch (error) {
   writeSync(STDERR, `${errorText(error)}\n`);

@@ -1,10 +1,11 @@
 /** What the walk calls damage, and what not. nodehost/objects/state/disk-machine.test.ts damages the pages of a real table. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { readdir, readFile, writeFile } from "node:fs/promises";
+import { readdir, readFile, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
+import { LIMITS } from "../limits.js";
 import { openCheckedLmdb, openLmdb, walkLmdb } from "./index.js";
 import { WalkStep } from "./walk-steps.js";
 
@@ -74,6 +75,18 @@ for (const hasTmp of [true, false]) {
     assert.deepEqual((await readdir(directory)).sort(), ["data.mdb", "lock.mdb"]);
   });
 }
+
+test("damaged free pages are found in a file that is too large for a copy, and a sound one stays as it is", async () => {
+  const directory = await environment();
+  const file = join(directory, "data.mdb");
+  const before = await readFile(file);
+  const walkLarge = () => truncate(file, LIMITS.lmdbCopyBytesMax + PAGE_BYTES).then(() => walkLmdb(directory));
+  await walkLarge();
+  await truncate(file, before.length);
+  assert.ok(before.equals(await readFile(file)));
+  await damageFreePages(directory);
+  await assert.rejects(walkLarge(), { code: "DL_ERR_LOGDB_CORRUPT" });
+});
 
 test("the child does not run the preloads of the application", async (t) => {
   const directory = await environment();

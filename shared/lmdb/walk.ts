@@ -1,8 +1,9 @@
 /**
  * Tests in a child process whether an LMDB environment can be read and written. LMDB maps its file into memory and
  * follows the offsets in its pages, so damaged pages crash the process that uses them. The child (walk-main.ts) reads
- * all data of a copy, and commits to it a few times, because only commits read the list of free pages. Run it before
- * opening an environment: damage then becomes an error, instead of a host that crashes at every start.
+ * all data of a copy, and commits to it a few times, because only changes read the list of free pages. Without a copy it
+ * aborts its change. Run it before opening an environment: damage then becomes an error, instead of a host that crashes at
+ * every start.
  *
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could not
  * run has found nothing.
@@ -38,14 +39,15 @@ export async function walkLmdb(directory: string): Promise<void> {
   const { size } = await stat(file);
   const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory, size);
   const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
-  let walked: Walked | undefined;
+  let walked: Walked;
   try {
-    if (copy !== undefined) walked = await walk([copy, "write"], timeoutMs);
+    walked = await walk(copy === undefined ? [directory, "abort"] : [copy, "write"], timeoutMs);
   } finally {
     if (copy !== undefined) await rm(copy, { recursive: true, force: true });
   }
-  // The obstacle may have been the place of the copy, such as a full disk.
-  if (walked === undefined || walked.verdict === "unfinished") walked = await walk([directory, "read"], timeoutMs);
+  // The obstacle may have been one for writers only, such as a full or read-only disk.
+  const isHindered = walked.verdict === "unfinished" || (copy === undefined && walked.verdict === "notBegun");
+  if (isHindered) walked = await walk([directory, "read"], timeoutMs);
   const { verdict, ended } = walked;
   if (verdict === "sound") return;
   if (verdict === "damaged") {
@@ -69,7 +71,7 @@ function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
   return withoutPreloads((env) => run(args, env, timeoutMs));
 }
 
-/** Undefined if there is no space for a copy. Then the original is only read. */
+/** Undefined if there is no space for a copy. */
 async function copied(directory: string, size: number): Promise<string | undefined> {
   // Left over from a walk that was killed.
   for (const name of await readdir(directory)) {
