@@ -7,6 +7,7 @@ import { OpError } from "../../errors.js";
 import type { CallsReplySent } from "../../wire/index.js";
 import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
+import { LARGE_WINDOW_BYTES } from "./large-calls.js";
 import { Liveness } from "./liveness.js";
 import type { Question } from "./open-calls.js";
 
@@ -32,6 +33,7 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
   const connection = { address: "host", liveness, openCalls, ready: async () => {}, silence() {} };
   const link = new HostLink(connection as unknown as Connection);
   return {
+    link,
     streams,
     propose: (timeoutMs: number) => link.ask(1, { propose: { shardId: 1 } }, { timeoutMs }).catch((error) => error),
     /** One attempt of 2 s of a call that has `callMs`. Resolves to the time at which it ended, and how. */
@@ -115,3 +117,28 @@ for (const [what, accepts, expected] of [
     assert.equal(await end, expected);
   });
 }
+
+test("large commands have a window for each shard, and one that ends while it waits was not sent", async (t) => {
+  const { link, pass } = openLink(t);
+  const sent: { shardId: number; timeoutMs: number; answer: (reply: object) => void }[] = [];
+  t.mock.method(link, "call", (_: unknown, { shardId }: { shardId: number }, { timeoutMs }: { timeoutMs: number }) => {
+    return new Promise((answer) => sent.push({ shardId, timeoutMs, answer }));
+  });
+  const command = new Uint8Array(LARGE_WINDOW_BYTES / 2);
+  const propose = (shardId: number, timeoutMs: number, signal = new AbortController().signal) =>
+    link.ask(shardId, { propose: { shardId, command } }, { timeoutMs, signal }).catch((error) => error);
+  const cancel = new AbortController();
+  for (const shardId of [1, 1]) void propose(shardId, 9_000);
+  const [late, canceled] = [propose(1, 500), propose(1, 9_000, cancel.signal)];
+  for (const shardId of [1, 1, 2]) void propose(shardId, 9_000);
+  await pass(1_000);
+  cancel.abort();
+  assert.deepEqual([(await late).code, (await late).outcome], ["DL_ERR_SYSTEM_BUSY", "rejected"]);
+  assert.equal((await canceled).code, "DL_ERR_ABORTED");
+  sent[0]?.answer({});
+  await pass(50);
+  assert.deepEqual(
+    sent.map(({ shardId, timeoutMs }) => `${shardId}: ${timeoutMs}`),
+    ["1: 9000", "1: 9000", "2: 9000", "1: 8000"],
+  );
+});

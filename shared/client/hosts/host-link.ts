@@ -19,8 +19,9 @@ import {
   type Method,
   NODE_HOST_SERVICE,
 } from "../../wire/index.js";
-import { CallStream, OldHostError } from "./call-stream.js";
+import { BacklogError, CallStream, OldHostError } from "./call-stream.js";
 import { CONNECT_MS, type Connection } from "./connection.js";
+import { LargeCalls } from "./large-calls.js";
 import { Newest } from "./newest.js";
 import {
   type CallLimit,
@@ -49,6 +50,7 @@ export class HostLink {
   readonly address: string;
   readonly connection: Connection;
   readonly #metadata: Metadata;
+  readonly #large = new LargeCalls();
   /** Carries proposals and reads. */
   #stream: CallStream | undefined;
   #opening: Promise<CallStream> | undefined;
@@ -72,7 +74,7 @@ export class HostLink {
     const bytes = bytesOf(question);
     if (bytes > STREAMED_BYTES_MAX) {
       const objectCall = question.objectCall ?? question.forward?.objectCall;
-      if (!objectCall) return this.#askUnary(question, limit).then(convert);
+      if (!objectCall) return this.#askLarge(shardId, question, limit).then(convert);
       // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
       if (bytes > LIMITS.commandBytesMax) {
         const what = `${bytes} bytes of arguments of ${objectCall.name}`;
@@ -110,6 +112,22 @@ export class HostLink {
   /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
   async prepare(limit: CallLimit): Promise<void> {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
+  }
+
+  async #askLarge(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
+    const endMs = Math.max(limit.endMs ?? 0, performance.now() + limit.timeoutMs);
+    let leave = (): void => {};
+    const turn = new Promise<void>((resolve) => {
+      leave = this.#large.enter(shardId, bytesOf(question), resolve);
+    });
+    try {
+      await this.#within(limit, turn, () => this.connection.silence() ?? new BacklogError());
+      const timeoutMs = Math.min(limit.timeoutMs, Math.ceil(endMs - performance.now()));
+      if (timeoutMs < GRACE_MS && timeoutMs < limit.timeoutMs / 2) throw new BacklogError();
+      return await this.#askUnary(question, { ...limit, timeoutMs });
+    } finally {
+      leave();
+    }
   }
 
   async #askUnary(question: Question, limit: CallLimit): Promise<AnswerSent> {
@@ -251,12 +269,17 @@ export class HostLink {
 
   /** All calls of a burst wait for the same attempt to connect. */
   #openStream(limit: CallLimit): Promise<CallStream> {
-    const { signal } = limit;
-    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
+    if (limit.signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
     });
-    const opening = this.#opening;
+    return this.#within(limit, this.#opening, () => this.#silence());
+  }
+
+  /** Waits for something that a call needs before it is sent. */
+  #within<T>(limit: CallLimit, needed: Promise<T>, lateError: () => OpError): Promise<T> {
+    const { signal } = limit;
+    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     return new Promise((resolve, reject) => {
       const release = (): void => {
         clearLimit();
@@ -264,11 +287,11 @@ export class HostLink {
       };
       const giveUp = (): void => {
         release();
-        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : this.#silence());
+        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : lateError());
       };
       const clearLimit = this.#atLimit(limit, giveUp);
       signal?.addEventListener("abort", giveUp);
-      void opening.then(resolve, reject).then(release);
+      void needed.then(resolve, reject).then(release);
     });
   }
 
