@@ -71,16 +71,20 @@ test("a replica that cannot start is named, until it runs or its data is removed
   await cluster.close();
 });
 
+function slowToOpen({ env }: SimCluster, openMs: number): App {
+  const open = () => new Promise<number>((resolve) => env.timers.after(openMs, () => resolve(0)));
+  const nothing = async (): Promise<void> => {};
+  const snapshots = { prepareSnapshot: () => {}, saveSnapshot: nothing, recoverFromSnapshot: nothing };
+  const machine = { ...snapshots, open, sync: nothing, update: async () => [], lookup: nothing, close: nothing };
+  return { name: "slow", kind: "onDisk", create: () => machine };
+}
+
 test("a new replica whose start is in progress does not count as failed", async () => {
   const cluster = await openThree();
   const { world } = cluster;
   const host = cluster.host(0);
-  const open = () => new Promise<number>((resolve) => cluster.env.timers.after(5_000, () => resolve(0)));
-  const nothing = async (): Promise<void> => {};
-  const snapshots = { prepareSnapshot: () => {}, saveSnapshot: nothing, recoverFromSnapshot: nothing };
-  const machine = { ...snapshots, open, sync: nothing, update: async () => [], lookup: nothing, close: nothing };
   const config = { shardId: 7, replicaId: 1 };
-  const started = host.startOnDiskReplica(new Map([[1, host.raftAddress]]), false, () => machine, config);
+  const started = host.startApp(new Map([[1, host.raftAddress]]), false, slowToOpen(cluster, 5_000), config);
   await world.run(1_000);
   const readiness = host.watchReadiness();
   await world.run(1_000);
@@ -88,5 +92,26 @@ test("a new replica whose start is in progress does not count as failed", async 
   await world.until(started);
   await world.until(readiness.whenReady);
   assert.equal(readiness.isStarting(7), false);
+  await cluster.close();
+});
+
+test("a replica gives up the leadership while its host still starts another, and keeps it afterwards", async () => {
+  const cluster = await openThree();
+  const { world } = cluster;
+  const slow = slowToOpen(cluster, 30_000);
+  const alone = new Map([[1, cluster.host(0).raftAddress]]);
+  await world.until(cluster.host(0).startApp(alone, false, slow, { shardId: 7, replicaId: 1 }));
+  cluster.crash(0);
+  const opening = cluster.openHost(0, { apps: [KV, slow] });
+  const leaderAfterTransfer = async (): Promise<number | undefined> => {
+    await world.run(10_000);
+    const leader = cluster.host((cluster.host(1).getLeaderId(SHARD)?.leaderId ?? 0) - 1);
+    assert.equal((await world.until(leader.requestLeaderTransfer(SHARD, 1).completed)).code, "completed");
+    await world.run(2_000);
+    return cluster.host(1).getLeaderId(SHARD)?.leaderId;
+  };
+  assert.ok([2, 3].includes((await leaderAfterTransfer()) ?? 0));
+  await world.until(opening);
+  assert.equal(await leaderAfterTransfer(), 1);
   await cluster.close();
 });

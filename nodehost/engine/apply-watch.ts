@@ -3,8 +3,8 @@
  * notice them, because their cores go on sending heartbeats and acknowledging entries. Needs no master.
  *
  * A replica that stands at an entry, or is often late, asks the other voters how far they are (applying/diagnosis.ts compares).
- * So does one whose state machine is damaged (applying/damage-case.ts), or not checked yet after a crash
- * (applying/unchecked-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
+ * So does one whose state machine is damaged (applying/damage-case.ts), or that is not ready to lead
+ * (applying/unready-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
  */
 
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
@@ -14,7 +14,7 @@ import type { Damage } from "../rsm/index.js";
 import type { Hello } from "../transport/port.js";
 import { DamageCase } from "./applying/damage-case.js";
 import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
-import { UncheckedCase } from "./applying/unchecked-case.js";
+import { UnreadyCase } from "./applying/unready-case.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
 const LOOK_MS = 500;
@@ -31,11 +31,13 @@ interface Case {
   readonly diagnosis: Diagnosis;
   /** Takes the place of the diagnosis once the state machine is damaged. */
   damaged?: DamageCase;
-  unchecked?: UncheckedCase | undefined;
+  unready?: UnreadyCase | undefined;
   nextHandOverMs: TimeMs;
 }
 
 export class ApplyWatch {
+  /** True until clients can reach this host. */
+  isOpening = false;
   readonly #ports: TurnPorts;
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
   readonly #cases = new Map<Replica, Case>();
@@ -55,7 +57,7 @@ export class ApplyWatch {
     if (steps !== this.#steps) {
       this.#steps = steps;
       for (const replica of this.#replicas.values()) {
-        if (!isSuspect(replica, nowMs) || this.#cases.has(replica)) continue;
+        if (!(isSuspect(replica, nowMs) || this.#isUnready(replica)) || this.#cases.has(replica)) continue;
         this.#cases.set(replica, { diagnosis: new Diagnosis(), nextHandOverMs: 0 });
       }
     }
@@ -76,7 +78,7 @@ export class ApplyWatch {
       type: HostMessageType.ApplyResp,
       applied: replica.rsm.applied,
       delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
-      mayLead: isFit && !isShy && replica.rsm.isUnchecked !== true,
+      mayLead: isFit && !isShy && !this.isOpening && replica.rsm.isUnchecked !== true,
     });
     transport.flush();
   }
@@ -88,13 +90,13 @@ export class ApplyWatch {
     const open = this.#cases.get(replica);
     const runningMs = this.#runningMs(this.#ports.env.now());
     (open?.damaged ?? open?.diagnosis)?.onAnswer(answer.from, answer, runningMs);
-    open?.unchecked?.onAnswer(answer.from, answer, runningMs);
+    open?.unready?.onAnswer(answer.from, answer, runningMs);
   }
 
   /** Returns true if it has sent questions. */
   #look(replica: Replica, open: Case, nowMs: TimeMs): boolean {
     const { diagnosis } = open;
-    this.#pollUnchecked(replica, open, nowMs);
+    this.#pollUnready(replica, open, nowMs);
     if (!replica.serving) {
       this.#cases.delete(replica);
       return false;
@@ -115,25 +117,30 @@ export class ApplyWatch {
     }
     if (kind !== undefined && symptoms.isLeader && nowMs >= open.nextHandOverMs)
       this.#handOver(replica, open, symptoms);
-    const asks = diagnosis.needsEvidence || open.unchecked !== undefined;
+    const asks = diagnosis.needsEvidence || open.unready !== undefined;
     if (asks) this.#ask(replica);
     else if (!isSuspect(replica, nowMs)) this.#cases.delete(replica);
     return asks;
   }
 
-  #pollUnchecked(replica: Replica, open: Case, nowMs: TimeMs): void {
+  /** The followers of a host that opens ask nothing, because there may be thousands of them. */
+  #isUnready({ rsm, raft }: Replica): boolean {
+    return rsm.isUnchecked === true || (this.isOpening && raft.role === "leader");
+  }
+
+  #pollUnready(replica: Replica, open: Case, nowMs: TimeMs): void {
     const { rsm } = replica;
-    const lasts = (): boolean => replica.serving && rsm.isUnchecked === true;
-    open.unchecked = lasts() ? (open.unchecked ?? new UncheckedCase(rsm.applied)) : undefined;
-    const successors = open.unchecked?.poll(rsm.applied, this.#runningMs(nowMs)) ?? [];
-    replica.deferToChecked(successors.length > 0);
+    const lasts = (): boolean => replica.serving && this.#isUnready(replica);
+    open.unready = lasts() ? (open.unready ?? new UnreadyCase(rsm.applied)) : undefined;
+    const successors = open.unready?.poll(rsm.applied, this.#runningMs(nowMs)) ?? [];
+    replica.deferToReady(successors.length > 0);
     if (successors.length === 0 || replica.raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
     open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
     this.#ports.handovers.begin(replica, {
       lasts,
       successors,
       stepsDown: false,
-      what: "is not checked yet after a crash",
+      what: this.isOpening ? "is on a host that still starts" : "is not checked yet after a crash",
     });
   }
 
@@ -212,7 +219,6 @@ function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
   return (
     raft.commit > rsm.applied ||
     rsm.damage !== undefined ||
-    rsm.isUnchecked === true ||
     applyDelay?.isOftenLate(nowMs) === true
   );
 }

@@ -68,7 +68,7 @@ export class Engine {
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: Capacity;
   readonly slicer: Slicer;
-  /** Is told of each replica that has started. */
+  /** Is told of each replica that has started, but not before the host has opened. */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
@@ -173,6 +173,17 @@ export class Engine {
     this.#ticker = this.#options.env.timers.every(this.#options.rttMs, () => this.#tick());
   }
 
+  /** Runs the starts that come before the API opens. Meanwhile the replicas leave the leadership to other hosts. */
+  async whileOpening<T>(start: () => Promise<T>): Promise<T> {
+    this.#applying.isOpening = true;
+    try {
+      return await start();
+    } finally {
+      this.#applying.isOpening = false;
+      for (const replica of this.#replicas.values()) this.onStarted?.(replica);
+    }
+  }
+
   replica(shardId: ShardId): Replica | undefined {
     return this.#replicas.get(shardId);
   }
@@ -229,7 +240,7 @@ export class Engine {
         this.capacity.heap.started(replica);
         this.#peers.started(replica, found, isFirst);
         this.#turns.add(replica);
-        this.onStarted?.(replica);
+        if (!this.#applying.isOpening) this.onStarted?.(replica);
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {

@@ -92,7 +92,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
   #isDrained = false;
-  #defersToChecked = false;
+  #defersToReady = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
@@ -197,7 +197,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   get avoidsLeadership(): boolean {
-    return this.#isDrained || this.#defersToChecked || this.isStalled || this.yields || this.trouble?.kind === "slow";
+    return this.#isDrained || this.#defersToReady || this.isStalled || this.yields || this.trouble?.kind === "slow";
   }
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
@@ -255,10 +255,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
   }
 
-  /** On while its data waits for the check after a crash, and a voter with checked data can lead. */
-  deferToChecked(isOn: boolean): void {
-    if (isOn === this.#defersToChecked || !this.working) return;
-    this.#defersToChecked = isOn;
+  /** On while it is not ready to lead, and another voter is; see applying/unready-case.ts. */
+  deferToReady(isOn: boolean): void {
+    if (isOn === this.#defersToReady || !this.working) return;
+    this.#defersToReady = isOn;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
     this.ready();
   }

@@ -47,7 +47,7 @@ export interface ServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate">;
+  readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   readonly takeDeployment: Parts["takeDeployment"];
@@ -75,7 +75,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const { host, env, files } = context;
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
-  const startFailures = await restartAll(host, apps, env);
+  const startFailures = await context.engine.whileOpening(() => restartAll(host, apps, env));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
   const disk = new FullestDisk(files, options);

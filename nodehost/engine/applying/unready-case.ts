@@ -1,5 +1,6 @@
 /**
- * Knows the voters that should lead in place of a replica whose data is not checked yet after a crash.
+ * Knows the voters that should lead in place of a replica that is not ready: its data is not checked yet after a
+ * crash, or its host still starts other replicas, so that no client can reach it.
  *
  * Invariant: the replica avoids the leadership only on recent evidence of such a voter. After a crash of all hosts there
  * is none, and the election is not delayed.
@@ -7,7 +8,7 @@
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
 
-export class UncheckedCase {
+export class UnreadyCase {
   /** The time of each one's last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
   /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
@@ -19,7 +20,7 @@ export class UncheckedCase {
     this.#appliedBefore = applied;
   }
 
-  /** A voter that is unchecked itself does not want to lead. */
+  /** A voter that is not ready itself does not want to lead. */
   onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
     if (mayLead && applied >= this.#appliedBefore) this.#willing.set(from, nowMs);
     else this.#willing.delete(from);
