@@ -14,7 +14,7 @@ import { type Begin, PATIENT, type Place, recordOf, type Subject, until } from "
 const HOSTS = 3;
 /** Longer than the restart of a host. */
 const DOWN_AFTER_MS = 20_000;
-/** So many keys reach every shard. */
+/** This many keys reach every shard. */
 const PROBES = 200;
 
 interface Account {

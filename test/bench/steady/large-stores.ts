@@ -17,7 +17,7 @@ const TEXT_LENGTH = 7_800;
 const KV_SHARDS = 16;
 
 export interface LargeStore {
-  create(numbers: readonly number[]): Promise<unknown>;
+  create(number: number): Promise<unknown>;
   /** Raises the counter by one, which makes it `count`. */
   raise(number: number, count: number): Promise<unknown>;
   /** The counter, and the CRC of the text. */
@@ -33,11 +33,15 @@ import { defineObject } from "${exportOf(home, "drumline/objects")}";
 
 export const Account = defineObject("account", {
   initial: () => ({ count: 0, text: "" }),
-  commands: { raise: ({ state }) => ++state.count },
+  commands: {
+    fill: ({ state }, number) => void (state.text = "".padEnd(${TEXT_LENGTH}, number + " ")),
+    raise: ({ state }) => ++state.count,
+  },
   queries: { read: ({ state }) => [state.count, crc32(state.text)] },
 });`;
 
 interface Account {
+  fill(number: number): Promise<void>;
   raise(): Promise<number>;
   read(): ReturnType<LargeStore["read"]>;
 }
@@ -47,13 +51,8 @@ export async function openObjects(cluster: LocalCluster, defer: Defer): Promise<
   const client = await connect(cluster.hosts.map(({ apiAddress }) => apiAddress));
   defer(() => client.close());
   const at = (number: number): Account => client.object("account", `a${number}`) as unknown as Account;
-  const recordOf = (number: number) => ({
-    type: "account",
-    key: `a${number}`,
-    state: { count: 0, text: textOf(number) },
-  });
   return {
-    create: (numbers) => client.import(numbers.map(recordOf)),
+    create: (number) => at(number).fill(number),
     raise: (number) => at(number).raise(),
     read: (number) => at(number).read(),
   };
@@ -75,7 +74,7 @@ export async function openPairs({ control, hosts }: LocalCluster, defer: Defer):
       return put(number, count);
     });
   return {
-    create: (numbers) => Promise.all(numbers.map((number) => raise(number, 0))),
+    create: (number) => raise(number, 0),
     raise,
     async read(number) {
       const [count, text = ""] = (await at(number).getText(`a${number}`))?.split(":") ?? [];

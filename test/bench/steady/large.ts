@@ -24,9 +24,8 @@ export const LARGE_SYSTEMS = ["disk", "kv-disk"] as const;
 export const LARGE_WORK = ["backup", "crash", "repair"] as const;
 export const HEAP_MIB = 256;
 
-const CREATED_AT_ONCE = 1_000;
-const READERS = 512;
-/** So many keys reach every shard. */
+const CALLERS = 1_024;
+/** This many keys reach every shard. */
 const PROBES = 200;
 const SAMPLE_MS = 250;
 const LOAD_BEFORE_CRASH_MS = 3_000;
@@ -34,6 +33,7 @@ const LOAD_BEFORE_CRASH_MS = 3_000;
 export interface LargeOptions extends Omit<SteadyOptions, "work"> {
   readonly home: string;
   readonly system: string;
+  readonly writePercent: number;
   readonly work: readonly string[];
 }
 
@@ -69,7 +69,8 @@ export function measureLarge(options: LargeOptions): Promise<LargePhase[]> {
       await restartCold(cluster);
       await values.probe();
       note(name);
-      phases.push({ name, ...(await measure(cluster, new FixedLoad(options.rate, () => values.raise()), work[name])) });
+      const load = new FixedLoad(options.rate, () => values.call(options.writePercent));
+      phases.push({ name, ...(await measure(cluster, load, work[name])) });
       note(JSON.stringify({ ...phases.at(-1), errors: [...values.errors] }));
       values.errors.clear();
       assert.equal(cluster.liveHosts.length, hosts, "a host has ended");
@@ -78,7 +79,7 @@ export function measureLarge(options: LargeOptions): Promise<LargePhase[]> {
     note("comparing the replicas, and reading every value");
     const { equal, findings } = await cluster.control.scrub(PATIENT);
     assert.deepEqual({ equal, findings }, { equal: shardIds.length, findings: [] });
-    await values.check();
+    await values.checkAll();
     assert.equal(cluster.liveHosts.length, hosts, "a host has ended");
     return phases;
   });
@@ -148,6 +149,7 @@ class Values {
   readonly #sent: Uint32Array;
   readonly #acknowledged: Uint32Array;
   #last = 0;
+  #writesDue = 0;
 
   constructor(store: LargeStore, count: number) {
     this.#store = store;
@@ -155,39 +157,48 @@ class Values {
     this.#acknowledged = new Uint32Array(count);
   }
 
-  async create(): Promise<void> {
-    for (let first = 0; first < this.#sent.length; first += CREATED_AT_ONCE) {
-      const length = Math.min(CREATED_AT_ONCE, this.#sent.length - first);
-      await this.#store.create(Array.from({ length }, (_, at) => first + at));
-    }
+  create(): Promise<void> {
+    return this.#forEach((number) => this.#store.create(number));
   }
 
   async probe(): Promise<void> {
     await Promise.all(Array.from({ length: PROBES }, (_, at) => eventually("an answer", () => this.#store.read(at))));
   }
 
-  async raise(): Promise<void> {
-    const number = (this.#last + STRIDE) % this.#sent.length;
-    const count = (this.#sent[number] ?? 0) + 1;
-    this.#last = number;
-    this.#sent[number] = count;
-    await this.#store.raise(number, count).catch((error: unknown) => {
+  /** Each call has another key. */
+  async call(writePercent: number): Promise<void> {
+    this.#last = (this.#last + STRIDE) % this.#sent.length;
+    this.#writesDue = (this.#writesDue % 100) + writePercent;
+    await (this.#writesDue >= 100 ? this.#raise(this.#last) : this.#check(this.#last)).catch((error: unknown) => {
       this.errors.add(isOpError(error) ? error.code : String(error));
       throw error;
     });
+  }
+
+  checkAll(): Promise<void> {
+    return this.#forEach((number) => this.#check(number));
+  }
+
+  async #raise(number: number): Promise<void> {
+    const count = (this.#sent[number] ?? 0) + 1;
+    this.#sent[number] = count;
+    await this.#store.raise(number, count);
     this.#acknowledged[number] = (this.#acknowledged[number] ?? 0) + 1;
   }
 
-  async check(): Promise<void> {
+  async #check(number: number): Promise<void> {
+    const least = this.#acknowledged[number] ?? 0;
+    const [count, checksum] = await this.#store.read(number);
+    const most = this.#sent[number] ?? 0;
+    assert.ok(count >= least && count <= most, `value ${number} counts ${count}, expected ${least} to ${most}`);
+    assert.equal(checksum, crc32(textOf(number)), `the text of value ${number}`);
+  }
+
+  async #forEach(call: (number: number) => Promise<unknown>): Promise<void> {
     let next = 0;
-    const reader = async (): Promise<void> => {
-      for (let number = next++; number < this.#sent.length; number = next++) {
-        const [count, checksum] = await this.#store.read(number);
-        const [least = 0, most = 0] = [this.#acknowledged[number], this.#sent[number]];
-        assert.ok(count >= least && count <= most, `value ${number} counts ${count}, expected ${least} to ${most}`);
-        assert.equal(checksum, crc32(textOf(number)), `the text of value ${number}`);
-      }
+    const caller = async (): Promise<void> => {
+      while (next < this.#sent.length) await call(next++);
     };
-    await Promise.all(Array.from({ length: READERS }, reader));
+    await Promise.all(Array.from({ length: CALLERS }, caller));
   }
 }

@@ -18,6 +18,7 @@ interface Flags {
   readonly systems?: string[];
   readonly rows?: string[];
   readonly megabytes?: number;
+  readonly writes: number;
   readonly objects: number;
   readonly rate: number;
   readonly seconds: number;
@@ -39,6 +40,7 @@ const flags = read<Flags>(
       `values of 8 kB on each host, with heaps of ${HEAP_MIB} MiB and a cold page cache`,
       positive,
     )
+    .option("--writes <percent>", "with --megabytes: the calls that write; the others read", positive, 100)
     .option("--objects <n>", "number of accounts", positive, 1_000_000)
     .option("--rate <n>", "calls a second", positive, 1_000)
     .option("--seconds <n>", "length of the rest", positive, 10)
@@ -85,7 +87,8 @@ for (const system of flags.systems ?? (flags.megabytes === undefined ? SYSTEMS :
     note: (text: string) => process.stderr.write(`bench: ${system}: ${text}\n`),
   };
   if (flags.megabytes !== undefined) {
-    const phases = await measureLarge({ ...options, home, system, work: flags.rows ?? LARGE_WORK });
+    const work = flags.rows ?? LARGE_WORK;
+    const phases = await measureLarge({ ...options, home, system, work, writePercent: flags.writes });
     console.log(`\n${system}\n${reportLarge(phases)}\nevery value is right, and the replicas are equal`);
     continue;
   }
