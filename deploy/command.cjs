@@ -4,22 +4,18 @@
  */
 "use strict";
 
-const { subscribe } = require("node:diagnostics_channel");
 const { existsSync } = require("node:fs");
 const { enableCompileCache } = require("node:module");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 const cacheDirectory = require("./cache-directory.cjs");
-const { limitYoungGeneration } = require("./young-generation.cjs");
+const { collectBuffersYoung, limitGarbageWithDataOnDisk } = require("./collections.cjs");
+const { isServer, limitYoungGeneration } = require("./young-generation.cjs");
 
 limitYoungGeneration();
-
-// V8 lets garbage grow to several times the live heap. Who keeps data on disk wants that memory for the page cache.
-subscribe("drumline:disk-store-opened", () => {
-  if (!/heap[-_]growing/.test(`${process.execArgv}`))
-    require("node:v8").setFlagsFromString("--heap-growing-percent=50");
-});
+if (isServer()) collectBuffersYoung();
+limitGarbageWithDataOnDisk();
 
 // With the default of four threads a log write could wait behind four slow file operations.
 process.env.UV_THREADPOOL_SIZE ??= "16";

@@ -16,6 +16,10 @@ const SERVERS = ["nodehost", "master", "broker", "serve", "dev", "demo"];
 const OWN_FLAGS = /semi[-_]space|--max[-_]heap[-_]size|--inspect/;
 const DESCRIPTOR_PATH = /\/dev\/fd\/|\/proc\/self\/fd\//;
 
+function isServer() {
+  return process.argv.slice(1).some((arg) => SERVERS.includes(arg));
+}
+
 /** The variables that a server needs in addition to those of this process. Undefined if it needs none. */
 function serverVariables() {
   const { NODE_OPTIONS: options = "" } = process.env;
@@ -28,7 +32,7 @@ function serverVariables() {
 function limitYoungGeneration() {
   const { env, execArgv, execPath } = process;
   const args = process.argv.slice(1);
-  const variables = args.some((arg) => SERVERS.includes(arg)) ? serverVariables() : undefined;
+  const variables = isServer() ? serverVariables() : undefined;
   // Only the three standard descriptors stay open in the new Node: neither an IPC channel nor `--config <(…)`.
   if (variables === undefined || process.channel || DESCRIPTOR_PATH.test(`${args} ${Object.values(env)}`)) return;
   try {
@@ -38,4 +42,4 @@ function limitYoungGeneration() {
   }
 }
 
-module.exports = { limitYoungGeneration, serverVariables };
+module.exports = { isServer, limitYoungGeneration, serverVariables };

@@ -17,7 +17,7 @@ import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewrit
 import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
 
-/** For deploy/command.cjs. Only the command may change the flags of its process. */
+/** For deploy/collections.cjs. Only the command may change the flags of its process. */
 const OPENED = channel("drumline:disk-store-opened");
 
 export interface CheckedLmdb {

@@ -60,3 +60,19 @@ test("a server that needs a descriptor of its parent keeps its Node", async () =
   assert.deepEqual([whole, hasChannel], [byDefault, true]);
   assert.equal((await heapOf(["nodehost", "--config", "/dev/fd/63"])).whole, byDefault);
 });
+
+test("a server frees short-lived buffers with its young generation", async () => {
+  const probe = join(await tempDir(), "buffers.cjs");
+  writeFileSync(
+    probe,
+    `process.on("exit", () => {
+  const profiler = new (require("node:v8").GCProfiler)();
+  profiler.start();
+  for (let i = 0; i < 512; i++) Buffer.allocUnsafeSlow(${MIB});
+  console.log(profiler.stop().statistics.filter(({ gcType }) => gcType === "Scavenge").length);
+});`,
+  );
+  const child = spawn(process.execPath, ["--require", probe, COMMAND, "nodehost", "--help"]);
+  const scavenges = Number((await text(child.stdout)).trim().split("\n").at(-1));
+  assert.ok(scavenges >= 6, `${scavenges} scavenges`);
+});
