@@ -216,11 +216,7 @@ export class ApplyWatch {
 }
 
 function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
-  return (
-    raft.commit > rsm.applied ||
-    rsm.damage !== undefined ||
-    applyDelay?.isOftenLate(nowMs) === true
-  );
+  return raft.commit > rsm.applied || rsm.damage !== undefined || applyDelay?.isOftenLate(nowMs) === true;
 }
 
 function symptomsOf({ raft, rsm, applyDelay, lacksRoom }: Replica, nowMs: TimeMs): Symptoms {

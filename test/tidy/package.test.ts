@@ -67,7 +67,14 @@ test("the drumline command can be executed", () => {
   assert.ok(read("deploy/drumline.cjs").startsWith("#!/usr/bin/env node\n"));
 });
 
-const COMMAND = ["drumline.cjs", "command.cjs", "cache-directory.cjs", "collections.cjs", "node-version.cjs", "young-generation.cjs"];
+const COMMAND = [
+  "drumline.cjs",
+  "command.cjs",
+  "cache-directory.cjs",
+  "collections.cjs",
+  "node-version.cjs",
+  "young-generation.cjs",
+];
 
 test("without a build the drumline command says what to do, in a checkout and in a package", async () => {
   const folder = mkdtempSync(join(tmpdir(), "drumline not built "));
