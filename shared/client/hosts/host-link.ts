@@ -123,6 +123,7 @@ export class HostLink {
     try {
       await this.#within(limit, turn, () => this.connection.silence() ?? new BacklogError());
       const timeoutMs = Math.min(limit.timeoutMs, Math.ceil(endMs - performance.now()));
+      // With so little time left, sending would only turn a refusal into an unknown outcome.
       if (timeoutMs < GRACE_MS && timeoutMs < limit.timeoutMs / 2) throw new BacklogError();
       return await this.#askUnary(question, { ...limit, timeoutMs });
     } finally {

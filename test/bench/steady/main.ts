@@ -47,7 +47,8 @@ const flags = read<Flags>(
     .option("--repeat <n>", "rounds of that work and of the restart, on the same data", positive, 1)
     .option("--build <build>", "measure the servers of a built checkout or a release, such as 5b8cd093")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
-  ({ rows, systems, megabytes }) =>
+  ({ rows, systems, megabytes, writes }) =>
+    (writes > 100 || (writes < 100 && !megabytes) ? "--writes takes up to 100, and needs --megabytes" : undefined) ??
     problemOf("--rows", rows, megabytes ? LARGE_WORK : WORK) ??
     problemOf("--systems", systems, megabytes ? LARGE_SYSTEMS : SYSTEMS),
 );
