@@ -17,7 +17,7 @@ interface Shard {
 export class LargeCalls {
   readonly #shards = new Map<ShardId, Shard>();
 
-  /** Calls `send` when it is the turn of the call. Call the result once, when the call has ended or waits no longer. */
+  /** Runs `send` when the window has room. Run the returned function once, when the request ends, sent or not. */
   enter(shardId: ShardId, bytes: number, send: () => void): () => void {
     const shard = this.#shards.get(shardId) ?? { openBytes: 0, waiting: new Set() };
     const call = { bytes, send };
