@@ -42,7 +42,8 @@ const TRACED_COMMANDS = 1000;
 /** Systems without which the comparison is incomplete. */
 const REQUIRED_PEERS = ["dragonboat", "etcd"];
 const QUICK = { repetitions: 1, seconds: 1.5, warmupMs: 1000 };
-const FULL = { repetitions: 5, seconds: 3, warmupMs: 4000 };
+/** On shared cores, V8 is still optimizing the three processes after five seconds of load. */
+const FULL = { repetitions: 5, seconds: 3, warmupMs: 10_000 };
 const ROW_IDS = [...SCENARIOS.map(({ id }) => id), ...SEPARATE.keys()];
 
 interface Flags {

@@ -100,8 +100,6 @@ function goals(bare: number | undefined, dragonboat: number | undefined): Goal[]
 }
 
 export const WITH_GROUPS = ["ours", "bare", ...DRAGONBOAT];
-/** With one command at a time it takes long until the code has run often enough to be optimized. */
-const SLOW_WARMUP_MS = 10_000;
 /** Rows with many groups warm up until the groups are quiescent, and use the RTT of Dragonboat's examples. */
 const REST_WARMUP_MS = 15_000;
 const MANY_RTT_MS = 200;
@@ -169,7 +167,6 @@ export const SCENARIOS: readonly Scenario[] = [
     id: "one-1",
     title: "1 group × 1, 16 B: median latency",
     plan: plan({ groups: 1, inFlight: 1, snapshotEntries: 2_000 }),
-    warmupMs: SLOW_WARMUP_MS,
     ...p50,
     goals: goals(1.6, 1),
     only: ONE_GROUP,
@@ -235,7 +232,6 @@ export const SCENARIOS: readonly Scenario[] = [
     id: "calls-1",
     title: "1 client, writes: median latency",
     plan: plan({ groups: 1, inFlight: 1, payloadBytes: 128, snapshotEntries: 2_000 }),
-    warmupMs: SLOW_WARMUP_MS,
     ...p50,
     goals: [{ against: "etcd", ratio: 1 }],
     only: ["ours", "etcd"],
@@ -265,7 +261,6 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "two hosts on each machine",
     plan: plan(),
     instances: 2,
-    warmupMs: SLOW_WARMUP_MS,
     unit: "op/CPU s",
     lowerIsBetter: false,
     value: (m) => m.opsPerSecond / m.cores,
