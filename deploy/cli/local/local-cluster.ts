@@ -31,7 +31,7 @@ export interface ClusterOptions {
   /** Base ports of the masters and of the hosts. Default: free ones. */
   readonly ports?: { readonly masters: readonly number[]; readonly hosts: readonly number[] };
   /** Working directory, output and further variables of the hosts. Default: `directory`, and only their logs. */
-  readonly hostProcess?: Pick<ProcessOptions, "cwd" | "onOutput" | "env">;
+  readonly hostProcess?: Pick<ProcessOptions, "cwd" | "onOutput" | "env" | "readyLimitMs">;
   /** Id of the deployment, whose data may be in `directory`. Default: `drumline init` makes a new one. */
   readonly deploymentId?: number;
   /** URL of a running NATS server. Default: start `drumline broker`. */

@@ -80,7 +80,7 @@ export async function startCluster(
     fixedHostPorts: true,
     program: join(home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
-    hostProcess: { env },
+    hostProcess: { env, readyLimitMs: PATIENT.timeoutMs },
   });
   defer(() => cluster.stop());
   const recorder = `import { recordStops } from "${new URL("stops.js", import.meta.url)}";`;

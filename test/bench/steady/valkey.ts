@@ -10,6 +10,7 @@ import { findValkey, serveValkey } from "../accounts/peer-servers.js";
 import { type Place, recordOf, type Subject, until } from "./subject.js";
 
 const RECONNECT_MS = 50;
+const WAKE_MS = 50;
 
 /** A text says why it cannot run here. */
 export async function startValkey({ directory, objects, defer }: Place): Promise<Subject | string> {
@@ -47,6 +48,9 @@ export async function startValkey({ directory, objects, defer }: Place): Promise
   for (const number of [0, 1, 2]) start(number);
   const redis = connect(0);
   const flushed = sharedFlush(redis);
+  // After WAITAOF, Valkey can leave the rest of a pipeline unread until more arrives. ioredis sends CLIENT outside of it.
+  const waking = setInterval(() => void redis.client("ID").catch(() => {}), WAKE_MS);
+  defer(() => clearInterval(waking));
   await until(async () => (await redis.info("replication")).match(/state=online/g)?.length === 2);
   return {
     async create(numbers) {
