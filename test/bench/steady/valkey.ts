@@ -47,7 +47,7 @@ export async function startValkey({ directory, objects, defer }: Place): Promise
   };
   for (const number of [0, 1, 2]) start(number);
   const redis = connect(0);
-  const flushed = sharedFlush(redis);
+  const flushed = oneAtATime(sharedFlush(redis));
   // After WAITAOF, Valkey can leave the rest of a pipeline unread until more arrives. ioredis sends CLIENT outside of it.
   const waking = setInterval(() => void redis.client("ID").catch(() => {}), WAKE_MS);
   defer(() => clearInterval(waking));
@@ -81,5 +81,20 @@ export async function startValkey({ directory, objects, defer }: Place): Promise
         await Promise.all([loaded(0), loaded(1)]);
       };
     },
+  };
+}
+
+/** A flush blocks the connection. With one for each turn, an open loop would outrun a disk that takes a millisecond. */
+function oneAtATime(flush: () => Promise<unknown>): () => Promise<unknown> {
+  let last: Promise<unknown> = Promise.resolve();
+  let isWaiting = false;
+  const begin = (): Promise<unknown> => {
+    isWaiting = false;
+    return flush();
+  };
+  return () => {
+    if (!isWaiting) last = last.then(begin, begin);
+    isWaiting = true;
+    return last;
   };
 }
