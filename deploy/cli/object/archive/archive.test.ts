@@ -93,6 +93,16 @@ async function filled(t: TestContext) {
   return archive;
 }
 
+test("an archiver that crashed before the first checkpoint of a base continues the base before", async (t) => {
+  const { directory, writer, mark, restart } = await filled(t);
+  const [bases, cursor] = [basesIn(directory), writer().cursor];
+  writer().endBase();
+  await mark(1, true);
+  assert.equal(basesIn(directory).length, bases.length + 1);
+  restart();
+  assert.deepEqual([basesIn(directory), writer().cursor], [bases, cursor]);
+});
+
 test("every mark exports the objects of its time, and knows which changed later, across crashes and bases", async (t) => {
   for (const seed of seedsOf(3, 100)) {
     const random = seededRandom(seed);

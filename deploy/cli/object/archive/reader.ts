@@ -3,7 +3,7 @@
  *
  * Invariant: a checkpoint is returned only if all of its base before it is as it was written.
  */
-import { closeSync, openSync, readdirSync, readFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { detailOf, isOpError, OpError, systemCode } from "../../../../shared/errors.js";
@@ -119,7 +119,8 @@ export class ArchiveReader {
   }
 
   #markAfter(base: string): Mark | undefined {
-    for (const later of this.bases.filter((name) => name > base)) {
+    // A writer that resumes has deleted the later bases without a checkpoint.
+    for (const later of this.bases.filter((name) => name > base && existsSync(join(this.directory, name)))) {
       for (const { header } of this.checkpoints(later)) return header.previous;
     }
     return this.recordedMark();
