@@ -515,7 +515,18 @@ export class FailureDetector {
     const fails = (host.fails(this.#clock.nowMs) || host.isCutOff(this.#clock.nowMs)) && !this.#isHeld(host);
     const isUnsteady = host.lapses.isUnsteady(this.#clock.nowMs);
     const crashingSinceMs = host.lapses.crashingSinceMs(this.#clock.nowMs);
-    const evidence = { missedByPeers, reached, reason, inquiry, lines: host.lines, fails, isUnsteady, crashingSinceMs };
+    const lastCrashMs = crashingSinceMs === undefined ? undefined : host.lapses.lastCrashMs;
+    const evidence = {
+      missedByPeers,
+      reached,
+      reason,
+      inquiry,
+      lines: host.lines,
+      fails,
+      isUnsteady,
+      crashingSinceMs,
+      lastCrashMs,
+    };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
     const unheard = !fresh && this.#isReporting(host);

@@ -43,13 +43,14 @@ function isWorse(witness: TrackedHost, target: TrackedHost, nowMs: number): bool
 export function judgeLapses(hosts: readonly TrackedHost[], timing: DetectTiming, nowMs: number): readonly HostId[] {
   const lapsing = hosts.filter(({ lapses, isolation }) => nowMs - lapses.lastMs <= timing.steadyMs || isolation !== "");
   if (lapsing.length === 0) return [];
-  const unsteady = lapsing.filter((host) => host.lapses.isUnsteady(nowMs) || (host.isCutOff(nowMs) && host.reporting));
+  const members = lapsing.filter(({ registered }) => registered?.removed !== true);
+  const unsteady = members.filter((host) => host.lapses.isUnsteady(nowMs) || (host.isCutOff(nowMs) && host.reporting));
   if (areMany(hosts, unsteady)) {
     for (const host of unsteady) host.excuse(nowMs);
     return unsteady.map(({ hostId }) => hostId);
   }
   // The hosts of a bad release do not crash in step. Those that have crashed once may be about to do it again.
-  const crashed = lapsing.filter(({ lapses }) => nowMs - lapses.lastCrashMs <= timing.steadyMs);
+  const crashed = members.filter(({ lapses }) => nowMs - lapses.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
   // An isolated host was believed until its isolation was known.
   const isolated = new Set(lapsing.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));

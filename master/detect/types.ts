@@ -63,6 +63,8 @@ export interface HostView {
   readonly isUnsteady?: boolean;
   /** Effective time at which its last series of crashes began; undefined if it had none lately. */
   readonly crashingSinceMs?: number | undefined;
+  /** Effective time at which it came back from the last crash of that series. */
+  readonly lastCrashMs?: number | undefined;
   /** Undefined while the host is fresh, and if it is not registered. */
   readonly inquiry?: Inquiry | undefined;
   readonly ageMs: number;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONFIG, type WorldReplica } from "../../test/planner/planner-data-plane.js";
-import { STEP_MS, TIMING, World } from "../../test/planner/planner-world.js";
+import { STEP_MS, specOf, TIMING, World } from "../../test/planner/planner-world.js";
 import { targetOf } from "../db/index.js";
 import { hostFaults } from "../views/host-notes.js";
 
@@ -222,6 +222,32 @@ test("crashes that follow a replica to its new host spread no further", () => {
   assert.equal(hit.size, 2);
   assert.ok(waitKinds(world).includes("crashesFollow"));
   assert.equal(votersOf(world).filter((host) => before.includes(host)).length >= 2, true);
+});
+
+function crashThrice(world: World, hosts: readonly number[]): void {
+  const faults = hosts.map((host) => loop(world, host, crash, { illMs: 250 }));
+  runWith(world, faults, 3 * 1_250);
+}
+
+test("a shard is not blamed for crashes that ended before it was created", () => {
+  const world = ready(3, 1);
+  crashThrice(world, [1, 2, 3]);
+  assert.ok(world.runUntil(() => [1, 2, 3].every((host) => seen(world, host).state === "Up"), D));
+  world.createShard({ voters: 2 });
+  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 });
+  world.commit({ kind: "updateSpec", shardId: 2, spec: specOf({ voters: 3 }), atMs: 0 });
+  assert.ok(world.runUntil(() => votersOf(world, 2).length === 3, 3 * D));
+  assert.ok(waitKinds(world).includes("crashesFollow"), "the older shard is still blamed");
+});
+
+test("a removed host does not count among those that fail alike", () => {
+  const world = ready(4, 1);
+  crashThrice(world, [1, 2, 3]);
+  assert.deepEqual(world.view().detector.failingAlike, ["h1", "h2", "h3"]);
+  world.kill(3);
+  world.commit({ kind: "removeHost", hostId: "h3", reason: "", atMs: world.nowMs });
+  world.step();
+  assert.deepEqual(world.view().detector.failingAlike, ["h1", "h2"]);
 });
 
 test("a large outage ends when it has been small for downAfter, although a host stays dead", () => {

@@ -83,7 +83,8 @@ const WAITS: Texts<Wait> = {
   },
   recordingMembers: "the masters are recording a change of the members",
   awaitsRestore: "its data comes from drumline restore: if that has ended, repeat it",
-  quorumLost: "fewer live or restartable voters than a quorum; only an operator may recover it",
+  quorumLost:
+    "fewer live or restartable voters than a quorum; unless their hosts return, only an operator may recover it",
   leaderStill: "nothing is changed while the leader applies no entries",
   divergedLeader: "a replica whose state differs leads",
   noLeader: ({ at }) => NO_LEADER[at],
@@ -106,7 +107,7 @@ const WAITS: Texts<Wait> = {
     `replica ${replicaId} on ${hostId}, whose state differs, is not stopped: the others are not a quorum`,
   restartLimit: ({ replicaId, hostId }) => `replica ${replicaId} waits: host ${hostId} is at its limit of restarts`,
   crashesFollow: ({ hostIds }) =>
-    `the shard seems to crash its hosts (${namesOf(hostIds)}), so it gets no new replica: read their logs, and correct the app`,
+    `the shard seems to crash its hosts (${namesOf(hostIds)}), so it gets no new replica until they are steady: read their logs and correct the app, or use shard move`,
   retryDelay: ({ operationId, reason }) => `trying again later, operation ${operationId} failed: ${reason}`,
   repairLimit: ({ max }) => `waits: ${max} repairs are in progress`,
   noHost: ({ rejected }) => {

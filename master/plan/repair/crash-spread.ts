@@ -12,8 +12,13 @@ import type { Copy } from "./copies.js";
 
 /** The hosts whose crashes the shard is blamed for; empty if it is not blamed. */
 export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
-  const crashes = (hostId: HostId): boolean =>
-    ctx.host(hostId)?.isUnsteady === true && ctx.host(hostId)?.crashingSinceMs !== undefined;
+  const ageMs = ctx.view.wallClockMs - shard.createdAtMs;
+  const crashes = (hostId: HostId): boolean => {
+    const host = ctx.host(hostId);
+    if (host?.isUnsteady !== true || host.lastCrashMs === undefined) return false;
+    // A shard that was restored after the crashes has not caused them. A negative age comes from a wrong clock.
+    return ageMs < 0 || ctx.nowMs - host.lastCrashMs <= ageMs;
+  };
   const hosts = voters.map(({ hostId }) => hostId);
   if (hosts.length > 1 && hosts.every(crashes)) return hosts;
   // Once no voter is on a host that crashes or is dead, the cause is gone, or the crashes had another one.
