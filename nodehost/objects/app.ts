@@ -1,5 +1,7 @@
 /** The app that shards of objects run. Clients load this file, so it loads the state machines only for a replica. */
+import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import type { Names } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -20,8 +22,11 @@ export interface ObjectAppOptions {
   readonly giveWay?: () => Promise<void>;
 }
 
+const OPTIONS: Names<ObjectAppOptions> = { storage: true, cacheBytes: true, giveWay: true };
+
 /** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
+  new OptionCheck("objectApp").names(options, OPTIONS);
   return appOf(name, definitionsByName(name, definitions), options);
 }
 
