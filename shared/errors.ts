@@ -219,7 +219,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_UNSAFE: rejected(
     "refused as unsafe",
-    "remove the cause that the message names; some commands take --force to accept the risk",
+    "remove the cause that the message names; some commands take a flag to accept the risk",
   ),
   DL_ERR_HOST_NOT_FOUND: rejected("no host of this id is registered", "see drumline host list"),
   DL_ERR_HOST_REMOVED: rejected(

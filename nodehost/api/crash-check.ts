@@ -50,6 +50,7 @@ export class CrashCheck {
 
   async #check(replica: Replica): Promise<void> {
     const { shardId, replicaId } = replica;
+    this.#env.logger.info({ shardId, replicaId }, "checking the data of the replica after a crash");
     const { kind } = await this.#reader.read(replica);
     if (kind === "sound")
       this.#env.logger.info({ shardId, replicaId }, "the data of the replica is sound after the crash");

@@ -123,7 +123,8 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
 /** The hosts check that too, but only after the masters have carried out the rest of the command. */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
-  throw new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"));
+  const needed = levelNeeded("the change log", "changeLog");
+  throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
 }
 
 /** The shards keep this setting, and not the masters. Resolves to the lines for the plan. */

@@ -2,7 +2,7 @@
 import type { Metadata } from "@grpc/grpc-js";
 import { acceptsConnection } from "../../access/accepts-connection.js";
 import { type Access, GrpcClient, type OwnHost } from "../../access/index.js";
-import { isOpError, OpError } from "../../errors.js";
+import { detailOf, isOpError, OpError } from "../../errors.js";
 import { parseHostPort } from "../../input/host-port.js";
 import { CALLS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
@@ -67,7 +67,8 @@ export class Connection {
     const problem = await this.awaiting(connectionProblem(this.client, Math.min(timeoutMs, CONNECT_MS)));
     if (problem === undefined) return;
     // The call was not sent, so even a write can safely go to another host.
-    const what = problem.code === "DL_ERR_TIMEOUT" ? this.address : `${this.address}: ${problem.message}`;
+    const why = problem.code === "DL_ERR_UNREACHABLE" ? detailOf(problem) : problem.message;
+    const what = problem.code === "DL_ERR_TIMEOUT" || why === "" ? this.address : `${this.address}: ${why}`;
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
   }
 
