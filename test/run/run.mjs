@@ -32,8 +32,11 @@ export async function runTests(verb, args) {
   }
   if (verb === "test" && words.length === 0 && !(await lint())) return 1;
   const node = major === undefined ? process.execPath : await otherNode(major);
-  const results = await Promise.all(groups.map((group) => runGroup(group, { node, budget, verb })));
-  endBySignal(...results);
+  const results = [];
+  for (const stage of [groups.filter(({ isAlone }) => !isAlone), groups.filter(({ isAlone }) => isAlone)]) {
+    results.push(...(await Promise.all(stage.map((group) => runGroup(group, { node, budget, verb })))));
+    endBySignal(...results);
+  }
   return summarize(verb, results);
 }
 

@@ -226,6 +226,9 @@ const FIRST = [
   "test/system-sim/",
 ];
 
+/** They fill both cores, and expect answers within the default timeout. So they run after all other files. */
+const ALONE = ["test/e2e/large-writes.long.test.ts"];
+
 const SUFFIXES = ["long", "root", "registry", "manual"];
 
 /** The imports by which a file gets its volume or its seeds from the run. */
@@ -257,8 +260,8 @@ const SUITES = {
 };
 
 /**
- * The groups of files that a script runs. Groups run at the same time; each starts its files in order, `atOnce` at a
- * time. `processes` has the files of each process. Words choose the files whose path contains one of them.
+ * The groups of files that a script runs. Groups run at the same time, unless `isAlone`; each starts its files in order,
+ * `atOnce` at a time. `processes` has the files of each process. Words choose the files whose path contains one of them.
  */
 export function planOf(verb, words) {
   const { has, reaches = has, hasLongVolume = false, atOnce, besideClusters = AT_ONCE } = SUITES[verb];
@@ -275,7 +278,10 @@ export function planOf(verb, words) {
           { name: "tests", files: files.filter((path) => !isIn(CLUSTERS, path)), atOnce: besideClusters },
           { name: "clusters", files: files.filter((path) => isIn(CLUSTERS, path)), atOnce: 1 },
         ]
-      : [{ name: verb.replace("test:", ""), files, atOnce }];
+      : [
+          { name: verb.replace("test:", ""), files: files.filter((path) => !isIn(ALONE, path)), atOnce },
+          { name: "alone", files: files.filter((path) => isIn(ALONE, path)), atOnce: 1, isAlone: true },
+        ];
   const together = words.length === 0 && !hasLongVolume ? TOGETHER : [];
   return groups
     .filter((group) => group.files.length > 0)
@@ -320,7 +326,9 @@ function isIn(list, path) {
 }
 
 function checkLists(paths) {
-  const entries = new Set([QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, FIRST].flat());
+  const entries = new Set(
+    [QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, FIRST, ALONE].flat(),
+  );
   const stale = [...entries].filter((entry) => !paths.some((path) => path.startsWith(entry)));
   if (stale.length > 0) throw new Failure(`no test file matches ${stale.join(", ")}; correct test/run/suites.mjs`);
 }
