@@ -127,7 +127,7 @@ async function withBucket(t: TestContext) {
 
 test("a copy in a bucket is kept for 30 days, and is missed when it lapses", { skip: NO_RCLONE }, async (t) => {
   const { project, directory, stored, age } = await withBucket(t);
-  const [copy, alert] = [cronCommand("sh offsite.sh"), cronCommand("--max-age")];
+  const [copy, alert] = [cronCommand("sh offsite.sh"), cronCommand("--max-age 26h")];
   assert.notEqual(await project.type(alert), "", "the bucket is empty");
   const drumline = await project.open(t);
   await project.type(copy);
