@@ -10,7 +10,7 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { CutHosts, OBJECT_SHARD } from "../../test/kit/cut-hosts.js";
 import { oneByOne } from "../../test/kit/fake-objects.js";
 import { kvPut, SHARD } from "../../test/kit/hosts.js";
-import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { eventually, HANG_MS, insist } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
 import { operationCall } from "../objects/operations.js";
 import { BROWSER_MARK, type ObjectCall } from "../objects/port.js";
@@ -106,8 +106,9 @@ describe("a client that is cut off", { concurrency: true }, () => {
     const { address } = world.front(0);
     const clientOf = (access: ClientAccess) => closing(t, new HostClient(world.outsider.apiAddress, access));
     const [eve, web] = [clientOf(certificateOf("eve")), clientOf(certificateOf("site", "web"))];
+    // The forwarder refuses a call if its stream for that caller takes long to open, and `HostClient` repeats nothing.
     const answerOf = async (client: HostClient, call: ObjectCall): Promise<unknown> =>
-      decodeValue((await client.callObject(call, PATIENT, address)).value);
+      decodeValue((await insist(() => client.callObject(call, PATIENT, address))).value);
     const watched = async (client: HostClient, call: ObjectCall): Promise<unknown> => {
       for await (const { value, index } of client.watch(OBJECT_SHARD, encodeWatchQuery(call), PATIENT)) {
         return decodeValue(decodeWatchAnswer(value, index).value);
@@ -124,9 +125,10 @@ describe("a client that is cut off", { concurrency: true }, () => {
     }
     await assert.rejects(answerOf(web, { ...ofPage, name: "add" }), /over HTTP without schemas/);
     await assert.rejects(answerOf(eve, operationCall(OBJECT_SHARD, "status", undefined)), denied);
-    const listing = { shardId: OBJECT_SHARD, type: "room", limit: 1 };
-    await assert.rejects(eve.listObjects(listing, PATIENT, address), { code: "DL_ERR_NOT_AUTHORIZED" });
-    assert.deepEqual(await web.listObjects(listing, PATIENT, address), []);
+    const keysOf = (client: HostClient) =>
+      insist(() => client.listObjects({ shardId: OBJECT_SHARD, type: "room", limit: 1 }, PATIENT, address));
+    await assert.rejects(keysOf(eve), { code: "DL_ERR_NOT_AUTHORIZED" });
+    assert.deepEqual(await keysOf(web), []);
     const unlisted = world.hosts.host(0).apiAddress;
     await assert.rejects(eve.callObject(ME, PATIENT, unlisted), { code: "DL_ERR_SHARD_NOT_FOUND" });
 
