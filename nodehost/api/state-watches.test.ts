@@ -207,3 +207,34 @@ test("costly watches together take a tenth of the thread, and a cheap one does n
   await sim.world.until(Promise.all(readers));
   await sim.close();
 });
+
+test("a query that blocks its host for longer than an election timeout does not end its own watch", async () => {
+  const sim = await SimCluster.open({ hosts: 3 });
+  const slowMs = 10 * ELECTION_MS;
+  let runs = 0;
+  const lookup = (): number => {
+    sim.machine(follower).block(slowMs);
+    return ++runs;
+  };
+  const snapshots = { async saveSnapshot() {}, async recoverFromSnapshot() {} };
+  const create = () => ({ update: () => ({ value: 1 }), lookup, close() {}, ...snapshots });
+  await sim.startKv(3, {}, SHARD, { name: "slow", kind: "memory", create });
+  const leader = await sim.leader();
+  const follower = (leader + 1) % 3;
+  await sim.put(follower, "a", "0");
+  const reader = follow(sim.host(follower));
+  const [cutOff = "", ...others] = [0, 1, 2].map((i) => sim.machine((follower + i) % 3).address);
+  await sim.world.when("the query runs", () => runs === 1);
+  // After a block, Node runs its timers before it reads the messages that have arrived.
+  sim.network.partition([cutOff], others);
+  await sim.world.run(slowMs);
+  sim.network.heal();
+  await sim.put(leader, "a", "1");
+  await sim.world.run(10 * slowMs);
+  assert.deepEqual([reader.end, reader.seen], ["", ["1", "2"]]);
+
+  sim.network.partition([cutOff], others);
+  await sim.world.run(3 * ELECTION_MS);
+  assert.match(reader.end, /has not heard from a leader/);
+  await sim.close();
+});

@@ -210,6 +210,8 @@ export class StateWatches {
     const startMs = this.#env.now();
     const answer = ask(replica, query, reader);
     reader.costMs = this.#env.now() - startMs;
+    // The host could hear nobody meanwhile. If that ended the watch, its client would take the query from host to host.
+    if (reader.costMs > LOOK_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
 
