@@ -12,8 +12,8 @@ const schema: Schema = {
   // The second release brought this command.
   added: {
     moveCopy: [
-      "UPDATE books SET copies = copies + 1 WHERE id = :to",
-      "UPDATE books SET copies = copies - 1 WHERE id = :from RETURNING copies",
+      "UPDATE books SET copies = copies + 1 WHERE id = :to AND :from IN (SELECT id FROM books)",
+      "UPDATE books SET copies = copies - 1 WHERE id = :from AND :to IN (SELECT id FROM books) RETURNING copies",
     ],
   },
   queries: {

@@ -14,7 +14,10 @@ import { Connection } from "./connection.js";
 import { type Call, parseCall, toJson, WrongCall } from "./json.js";
 import { type Database, type Row, sqlite } from "./sqlite.js";
 
-/** One statement, or a list of statements that share their parameters and succeed or fail together. */
+/**
+ * One statement, or a list of statements that share their parameters and succeed or fail together.
+ * A parameter that a call leaves out is NULL.
+ */
 type Statements = Readonly<Record<string, string | readonly string[]>>;
 
 /** Replicas replay old commands, so a release never changes or removes any of this, except for the queries. */

@@ -51,6 +51,17 @@ test("a wrong command is refused, and leaves the others of its batch alone", { s
   assert.throws(() => machine.lookup('["lend",1]'), /must begin with one of shelves/);
 });
 
+test("a copy moves only between two books that exist", { skip }, async (t) => {
+  const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir: await tempDir() }])) as SqlMachine;
+  t.after(() => machine.close());
+  await machine.open();
+  const books = [1, 2].map((id) => callOf("addBook", id, "novels", 2));
+  const moves = [{ to: 2 }, { from: 9, to: 2 }, { from: 1, to: 9 }, { from: 1, to: 2 }];
+  const commands = [...books, callOf("enable", "moveCopy"), ...moves.map((move) => callOf("moveCopy", move))];
+  const changed = machine.update(commands.map((cmd, at) => ({ index: at + 1, cmd }))).map(({ value }) => value);
+  assert.deepEqual(changed.slice(-moves.length), [0, 0, 0, 2]);
+});
+
 /** Returns the machine, and a function that applies one batch and returns each result as text. */
 async function openMachine(t: TestContext, schema: Schema, directory?: string) {
   const machine = new SqlMachine(schema, directory ?? (await tempDir()));
