@@ -129,6 +129,7 @@ test("files that could not be used are retried: after a corrected mode, or when 
   rmSync(tokenFile);
   await tokens.look();
   assert.equal(callerWith(fresh, tokens.current), undefined);
+  assert.match(lines.join("\n"), /the token file is missing/);
 
   const files = ca.issue("early");
   clock.ms = Date.now();

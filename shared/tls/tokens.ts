@@ -25,8 +25,10 @@ export type Tokens = Watched<"tokenFile", TokenTable>;
 /** Reads the file immediately. Throws DL_ERR_INVALID_CONFIG, which names the line and what is expected. */
 export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
   const make = ({ tokenFile: file }: Contents<"tokenFile">): TokenTable => {
-    // Deleting the file revokes all tokens.
-    if (file === undefined) return new Map();
+    if (file === undefined) {
+      env.logger.warn({ tokenFile }, "the token file is missing, so all tokens are refused until it is back");
+      return new Map();
+    }
     if ((file.mode & FORBIDDEN_MODE) !== 0) {
       bad("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
     }

@@ -120,6 +120,17 @@ test("a renewal keeps further names and roles, unless the command gives others",
   await runCertificates(output, certs, ["b"], { client: [] });
 });
 
+test("a renewal that turns a caller into a machine, or back, warns and says how to undo it", async () => {
+  const notes: string[] = [];
+  const noting = Object.assign(new Output(false), { line: () => {}, note: (text: string) => notes.push(text) });
+  await runCertificates(noting, certs, ["m=m.example"], { client: ["joe=operate"] });
+  for (let i = 0; i < 2; i++) await runCertificates(noting, certs, ["joe"], { client: ["m"] });
+  const [ofJoe = "", ofM = "", ...others] = notes.filter((text) => text.startsWith("warning"));
+  assert.match(ofJoe, /joe was a caller, .* the role admin\. .* --client joe=operate$/);
+  assert.match(ofM, /m was a machine, .*' m=m\.example$/);
+  assert.deepEqual(others, []);
+});
+
 test("each new CA has its own name, and the key of an earlier release keeps the name of its CA", async () => {
   const next = join(base, "next");
   const subjectIn = (directory: string): string => new X509Certificate(readFileSync(join(directory, "ca.crt"))).subject;

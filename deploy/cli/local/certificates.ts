@@ -45,6 +45,9 @@ interface Order {
   readonly isDefault: boolean;
 }
 
+/** What the certificate has that an order replaces. */
+type Existing = Pick<Order, "kind" | "more">;
+
 /** The standard text and advice of its code are about replicas. */
 class NotMade extends OpError {
   constructor(what: string) {
@@ -72,7 +75,8 @@ export async function runCertificates(
   await prepare(directory);
   for (const order of orders) {
     const { kind, name } = order;
-    const more = (order.isDefault ? keptOf(directory, order) : undefined) ?? order.more;
+    const before = existingOf(directory, name);
+    const more = order.isDefault && before?.kind === kind ? before.more : order.more;
     await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
       const why = String(Object(error).stderr ?? "").trim() || errorText(error);
       throw new NotMade(`the certificate of ${name} was not made: ${why}`);
@@ -84,6 +88,7 @@ export async function runCertificates(
       output.line(
         `${path}: ${kind === "host" ? `machine ${[name, ...more].join(", ")}` : `caller with role ${more[0]}`}`,
       );
+    if (before !== undefined && before.kind !== kind) output.note(changeOfKind(directory, name, before));
   }
   output.note("The certificates end in 365 days; the same command renews them.");
   output.note(
@@ -118,8 +123,17 @@ function clientOf(word: string): Order {
   return { kind: "client", name, more: [role], isDefault: word === name };
 }
 
-/** The further names or the role of the existing certificate. Undefined if there is none of this kind. */
-function keptOf(directory: string, { kind, name }: Order): readonly string[] | undefined {
+/** A forgotten `--client` would otherwise give a caller the rights of a machine unnoticed. */
+function changeOfKind(directory: string, name: string, { kind, more }: Existing): string {
+  const [change, flag] =
+    kind === "client"
+      ? ["a caller, and is now a machine, which has the role admin", "--client "]
+      : ["a machine, and is now a caller", ""];
+  const undo = `drumline certificates ${shellWord(directory)} ${flag}${name}=${more.join(",")}`;
+  return `warning: ${name} was ${change}. To undo that, run: ${undo}`;
+}
+
+function existingOf(directory: string, name: string): Existing | undefined {
   let certificate: X509Certificate;
   try {
     certificate = new X509Certificate(readFileSync(join(directory, name, "tls.crt")));
@@ -128,14 +142,15 @@ function keptOf(directory: string, { kind, name }: Order): readonly string[] | u
     return undefined;
   }
   const caller = callerOf(certificate.toLegacyObject());
-  if (caller === undefined || caller.isHost !== (kind === "host")) return undefined;
-  if (kind === "client") return [caller.role];
+  if (caller === undefined) return undefined;
+  if (!caller.isHost) return { kind: "client", more: [caller.role] };
   const plain = (one: string): string =>
     isIP(one) === 6 ? new SocketAddress({ address: one, family: "ipv6" }).address : one;
   const names = (certificate.subjectAltName ?? "")
     .split(", ")
     .map((entry) => plain(entry.replace(/^(DNS|IP Address):/, "")));
-  return names.filter((one) => isMachineName(one) && ![plain(name), ...LOCAL_NAMES].includes(one));
+  const more = names.filter((one) => isMachineName(one) && ![plain(name), ...LOCAL_NAMES].includes(one));
+  return { kind: "host", more };
 }
 
 function checkNames(orders: readonly Order[]): void {
