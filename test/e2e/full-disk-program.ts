@@ -46,8 +46,8 @@ const Job = defineObject("job", {
 const [data = "", storage, ...names] = process.argv.slice(2);
 const drumline = await open({ objects: [Log, Job], data, storage: storage as ObjectStorage });
 const log = (key: string) => drumline.object(Log, key);
-/** A client repeats a call that a full disk refuses until its time is up. */
-const hasty = (key: string) => drumline.object(Log, key, { timeoutMs: 1_500 });
+/** A client repeats a call that a full disk refuses until its time is up. An accepted call can take seconds, too. */
+const hasty = (key: string) => drumline.object(Log, key, { timeoutMs: 5_000 });
 
 /** Resolves to the code of the refusal, or to "added". */
 async function add(key: string): Promise<string> {

@@ -77,24 +77,22 @@ async function deploy(t: TestContext, { diskMib = 0, nodeOptions = "" }) {
     async fill(write: (n: number) => Promise<unknown>, code: string): Promise<number> {
       for (let n = 0; ; n++) if ((await codeOf(write(n))) === code) return n;
     },
-    /** `codes` are what a client gets from the three shards. */
-    async agree(codes: readonly string[], cause: string): Promise<void> {
+    /** `codes` are what a client gets from the three shards. `topUp` keeps up a cause that may end by itself. */
+    async agree(codes: readonly string[], cause: string, topUp?: () => Promise<void>): Promise<void> {
       const refusing = codes.flatMap((code, i) => (code === "ok" ? [] : [i + 1]));
-      await limit.until(`clients get ${codes}`, async () => {
+      const series = await limit.until(`clients get ${codes}, and status and metrics say so`, async () => {
+        await topUp?.();
         assert.deepEqual(await Promise.all(probes.map((probe) => codeOf(probe()))), codes);
-        return true;
+        assert.equal(await metric(host, `drumline_replicas_refusing_writes{cause="${cause}"}`), refusing.length);
+        const counted = await metric(master, METRIC);
+        assert.equal(counted, refusing.length, `the master counts ${counted} shards`);
+        const named = (await drumline("status")).matchAll(/shard (\d+) refuses writes: the (\w+) of/g);
+        assert.deepEqual(
+          [...named].map(([, shardId, word]) => `${shardId} ${word}`),
+          refusing.map((shardId) => `${shardId} ${cause}`),
+        );
+        return { [METRIC]: `${counted}x20` };
       });
-      await limit.until(
-        `${refusing.length} shards count`,
-        async () => (await metric(master, METRIC)) === refusing.length,
-      );
-      const named = (await drumline("status")).matchAll(/shard (\d+) refuses writes: the (\w+) of/g);
-      assert.deepEqual(
-        [...named].map(([, shardId, word]) => `${shardId} ${word}`),
-        refusing.map((shardId) => `${shardId} ${cause}`),
-      );
-      assert.equal(await metric(host, `drumline_replicas_refusing_writes{cause="${cause}"}`), refusing.length);
-      const series = { [METRIC]: `${await metric(master, METRIC)}x20` };
       const firing = refusing.length === 0 ? [] : ['{alertname="DrumlineShardsRefuseWrites", severity="page"}'];
       await checkAlerts([{ series, at: "4m", firing }], "DrumlineShardsRefuseWrites");
     },
@@ -138,8 +136,13 @@ const FULL = {
 for (const [cause, { nodeOptions, value }] of Object.entries(FULL)) {
   test(`${cause}: Drumline's shards in memory are refused, and an own state machine goes on`, OPTIONS, async (t) => {
     const { box, fill, agree } = await deploy(t, { nodeOptions });
-    const count = await fill((n) => box(n).put(value(n)), "DL_ERR_HEAP_FULL");
-    await agree(["DL_ERR_HEAP_FULL", "DL_ERR_HEAP_FULL", "ok"], cause);
+    let count = 0;
+    // The first refusal comes right at the mark, so the next collection may find the host below it again.
+    await agree(["DL_ERR_HEAP_FULL", "DL_ERR_HEAP_FULL", "ok"], cause, async () => {
+      const added = await fill((n) => box(count + n).put(value(count + n)), "DL_ERR_HEAP_FULL");
+      if (added > 0) t.diagnostic(`${added} values were accepted before a refusal`);
+      count += added;
+    });
     for (let n = 0; n < count; n++) await box(n).drop();
     await agree(ALL_WRITE, cause);
   });

@@ -226,8 +226,11 @@ const FIRST = [
   "test/system-sim/",
 ];
 
-/** They fill both cores, and expect answers within the default timeout. So they run after all other files. */
-const ALONE = ["test/e2e/large-writes.long.test.ts"];
+/**
+ * They need both cores: for answers within the default timeout, or to restart a host within `downAfter`. So they run
+ * after all other files.
+ */
+const ALONE = ["test/e2e/large-writes.long.test.ts", "test/e2e/lasting.long.test.ts"];
 
 const SUFFIXES = ["long", "root", "registry", "manual"];
 
