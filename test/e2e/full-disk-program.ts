@@ -68,10 +68,11 @@ function logBytes(owner = "host"): number {
 
 const STEPS: Record<string, () => Promise<unknown>> = {
   add: () => add("a"),
-  addOnceThereIsRoom: () =>
-    log("a")
-      .add()
-      .then(() => "added"),
+  async addOnceThereIsRoom() {
+    // The logs may need several rounds to give their space back, with pauses of seconds between them.
+    await drumline.object(Log, "a", { timeoutMs: 60_000 }).add();
+    return "added";
+  },
   rows: async () => (await Promise.all(KEYS.map((key) => log(key).size()))).reduce((sum, size) => sum + size),
   shortLogs: () =>
     eventually("both logs are short", () => ["host", "master"].every((owner) => logBytes(owner) <= SHORT_LOG_BYTES)),

@@ -47,6 +47,10 @@ test("orderly restarts move nothing; a crash loop and repeated freezes end with 
     await sleep(DOWN_AFTER_MS / 15);
     return !(await holds(freezing));
   });
-  for (const reason of await repairs()) assert.match(reason, /its host keeps failing/);
+  // A replica of such a host may stay behind for long enough before its host counts as failing.
+  const expected = `(${crashing.hostId}|${freezing.hostId}).*(its host keeps failing|it does not catch up)`;
+  const reasons = await repairs();
+  for (const reason of reasons) assert.match(reason, new RegExp(expected));
+  assert.match(reasons.join("\n"), /its host keeps failing/);
   await checkAll(loaded);
 });
