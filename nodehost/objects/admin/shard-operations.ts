@@ -409,6 +409,12 @@ function prefetchNext({ data }: ShardMachine, type: string, keys: readonly strin
   return waits.length === 0 ? undefined : Promise.all(waits);
 }
 
+/**
+ * On a busy host or a slow disk, a page ends after this time. A whole one could outlast the client's attempt, and so could
+ * each repetition of it.
+ */
+const EXPORT_PAGE_MS = 500;
+
 /** Each record is one step, so commands may run between two records, as they do between two pages. */
 async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
@@ -418,8 +424,9 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
   const records: EncodedRecord[] = [];
   let bytes = 0;
   const keys = machine.keys(type, after, page.records ?? PAGE.records);
+  const endMs = replica.env.now() + EXPORT_PAGE_MS;
   for (const [at, key] of keys.entries()) {
-    if (bytes >= (page.bytes ?? PAGE.bytes)) break;
+    if (bytes >= (page.bytes ?? PAGE.bytes) || (records.length > 0 && replica.env.now() >= endMs)) break;
     // An empty page ends the export, so the first object must not be removed during a wait.
     const wait = records.length === 0 ? undefined : (prefetchNext(machine, type, keys, at) ?? replica.nextStep?.());
     if (wait !== undefined) {
