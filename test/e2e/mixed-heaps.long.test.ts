@@ -83,7 +83,8 @@ test("under calls, 0.5 is upgraded around a split, and a repair beside one of it
   await cluster.restartMaster(masters[0] ?? assert.fail());
   for (const host of hosts.slice(0, 2)) await upgrade(host);
   const split = await limit.until("a split begins", () => control.splitShard(1, { allowPause: true }));
-  assert.equal((await control.waitForOperation(split.operationId, PATIENT)).state, "done");
+  const { state, detail } = await control.waitForOperation(split.operationId, PATIENT);
+  assert.equal(state, "done", detail);
 
   Object.assign(options, old, { hostProcess: { env: { NODE_OPTIONS: `--max-old-space-size=${SPARE_HEAP_MIB}` } } });
   await cluster.startHosts(1);

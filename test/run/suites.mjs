@@ -227,10 +227,14 @@ const FIRST = [
 ];
 
 /**
- * They need both cores: for answers within the default timeout, or to restart a host within `downAfter`. So they run
- * after all other files.
+ * They need both cores: for answers within the default timeout, to restart a host within `downAfter`, or to end a split
+ * before the masters abort it. So they run after all other files.
  */
-const ALONE = ["test/e2e/large-writes.long.test.ts", "test/e2e/lasting.long.test.ts"];
+const ALONE = [
+  "test/e2e/large-writes.long.test.ts",
+  "test/e2e/lasting.long.test.ts",
+  "test/e2e/mixed-heaps.long.test.ts",
+];
 
 const SUFFIXES = ["long", "root", "registry", "manual"];
 
