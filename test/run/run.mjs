@@ -25,7 +25,7 @@ const HANG_MS = 4 * 3_600_000;
 
 export async function runTests(verb, args) {
   const { words, budget, major, list } = optionsOf(verb, args);
-  const groups = planOf(verb, words);
+  const groups = planOf(verb, words, Number.parseInt(major ?? process.versions.node, 10));
   if (list) {
     for (const path of groups.flatMap(({ files }) => files)) print(path);
     return 0;

@@ -196,6 +196,9 @@ const NODE_DEPENDENT = [
   "shared/lmdb/",
 ];
 
+/** Node 20 has no node:sqlite, so its suites leave these files out. The gate runs them with Node 24. */
+const NEED_SQLITE = ["examples/mirror/"];
+
 /** The longest files of their suites. They start first, so that no core waits for one of them at the end. */
 const FIRST = [
   "deploy/cli/admin/orders.long.test.ts",
@@ -269,14 +272,16 @@ const SUITES = {
 /**
  * The groups of files that a script runs. Groups run at the same time, unless `isAlone`; each starts its files in order,
  * `atOnce` at a time. `processes` has the files of each process. Words choose the files whose path contains one of them.
+ * `major` is the version of the Node that runs them.
  */
-export function planOf(verb, words) {
+export function planOf(verb, words, major = 24) {
   const { has, reaches = has, hasLongVolume = false, atOnce, besideClusters = AT_ONCE } = SUITES[verb];
   // The sources count, so that the output of a deleted test cannot run.
   const all = listFiles(["shared", "nodehost", "master", "deploy", "examples", "test"], ".test.ts");
   checkLists(all);
+  const canRun = (path) => major > 20 || !isIn(NEED_SQLITE, path);
   const chosen = all.filter((path) =>
-    words.length === 0 ? has(path) : words.some((word) => path.includes(word)) && reaches(path),
+    words.length === 0 ? has(path) && canRun(path) : words.some((word) => path.includes(word)) && reaches(path),
   );
   const files = [...chosen.filter((path) => isIn(FIRST, path)), ...chosen.filter((path) => !isIn(FIRST, path))];
   const groups =
@@ -334,7 +339,7 @@ function isIn(list, path) {
 
 function checkLists(paths) {
   const entries = new Set(
-    [QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, FIRST, ALONE].flat(),
+    [QUICK, NOT_QUICK, GATE, CLUSTERS, TOGETHER, SIMULATORS, NODE_DEPENDENT, NEED_SQLITE, FIRST, ALONE].flat(),
   );
   const stale = [...entries].filter((entry) => !paths.some((path) => path.startsWith(entry)));
   if (stale.length > 0) throw new Failure(`no test file matches ${stale.join(", ")}; correct test/run/suites.mjs`);
