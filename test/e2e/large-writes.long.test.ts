@@ -18,7 +18,7 @@ async function load(t: TestContext, args: readonly string[], isInMemory: boolean
   const { stored, lost, errors, smallErrors } = JSON.parse(lines.join());
   assert.ok(stored > 200, `only ${stored} writes were stored`);
   assert.equal(lost, 0);
-  assert.deepEqual(Object.keys({ ...errors, ...smallErrors }), isInMemory ? ["DL_ERR_HEAP_FULL"] : []);
+  assert.deepEqual(Object.keys({ ...errors, ...smallErrors }), isInMemory ? ["DL_ERR_HEAP_FULL"] : [], lines.join());
 }
 
 for (const storage of ["memory", "disk"]) {

@@ -45,6 +45,18 @@ test("one shard gets half of the window; the other half stays free", () => {
   assert.deepEqual(names(), ["1.4"]);
 });
 
+test("large calls of a shard that does not answer leave the bytes of the window to other shards", () => {
+  const mib = 1024 * 1024;
+  const { queue, add, names } = open(1_024, 16 * mib);
+  const stuck = add(1, 40, mib);
+  add(2, 1, 9);
+  add(3, 2, 5 * mib);
+  assert.deepEqual(names(), ["1.0", "1.1", "1.2", "1.3", "2.0", "3.0"]);
+  queue.answered(stuck[0] as Call);
+  queue.grant(1_024, 16 * mib, 0);
+  assert.deepEqual(names(), ["1.4"]);
+});
+
 test("a batch uses the window of its commands, at most half of it, and releases it", () => {
   const { queue, add, names } = open(8);
   const [batch] = add(1, 2, 1, 3);

@@ -5,10 +5,13 @@
  *
  * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
  * open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks,
- * the calls of a shard beyond its half do not count.
+ * the calls of a shard beyond its half do not count. A shard also waits while `SHARD_WINDOW_BYTES` of its calls are open,
+ * because the host has to read all of them before a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 
+/** A call is sent while less than this is open for its shard, so none is too large. */
+export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
 /** A new call is accepted until the first waiting call of its shard has waited for this share of the new timeout. */
 const WAIT_SHARE = 0.25;
 /**
@@ -45,6 +48,7 @@ export interface QueuedCall {
 interface Shard<Call> {
   readonly shardId: ShardId;
   open: number;
+  openBytes: number;
   readonly waiting: Fifo<Call>;
   waitingWeight: number;
   /** The longest timeout of the calls that were refused in the current overload, and the time when that ends. */
@@ -113,7 +117,7 @@ export class CallQueue<Call extends QueuedCall> {
   add(call: Call): void {
     const shard = this.#shardOf(call.shardId);
     const { first } = shard.waiting;
-    if (this.#waiting === 0 && this.#hasRoom(call) && this.#roomOf(shard) > 0) this.#start(shard, call);
+    if (this.#waiting === 0 && this.#hasRoom(call) && this.#maySend(shard)) this.#start(shard, call);
     else if (this.sheds(call.shardId, call.timeoutMs)) this.#refuse(call);
     else {
       this.#waiting += 1;
@@ -141,6 +145,7 @@ export class CallQueue<Call extends QueuedCall> {
     this.#open -= this.#countedOf(shard);
     shard.open -= call.weight;
     this.#open += this.#countedOf(shard);
+    shard.openBytes -= call.bytes;
     this.#openBytes -= call.bytes;
     this.#forgetIfIdle(shard);
   }
@@ -166,7 +171,7 @@ export class CallQueue<Call extends QueuedCall> {
       // A large command blocks the queue until there is room for it. Otherwise smaller ones would pass it forever.
       if (call !== undefined && !this.#hasRoom(call)) return;
       this.#turns.shift();
-      if (call !== undefined && this.#roomOf(shard) > 0) {
+      if (call !== undefined && this.#maySend(shard)) {
         this.#leaveQueue(shard, call);
         skipped = 0;
         this.#start(shard, call);
@@ -243,6 +248,10 @@ export class CallQueue<Call extends QueuedCall> {
     return this.#open === 0 || (this.#open < this.#window.calls && this.#openBytes + bytes <= this.#window.bytes);
   }
 
+  #maySend(shard: Shard<Call>): boolean {
+    return this.#roomOf(shard) > 0 && shard.openBytes < SHARD_WINDOW_BYTES;
+  }
+
   #roomOf({ open }: Shard<Call>): number {
     return this.#shareOfShard - open;
   }
@@ -259,6 +268,7 @@ export class CallQueue<Call extends QueuedCall> {
     call.weight = Math.min(call.weight, this.#roomOf(shard));
     shard.open += call.weight;
     this.#open += call.weight;
+    shard.openBytes += call.bytes;
     this.#openBytes += call.bytes;
     this.#send(call);
   }
@@ -270,7 +280,15 @@ export class CallQueue<Call extends QueuedCall> {
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
-      shard = { shardId, open: 0, waiting: new Fifo(), waitingWeight: 0, refusedTimeoutMs: 0, overloadEndMs: 0 };
+      shard = {
+        shardId,
+        open: 0,
+        openBytes: 0,
+        waiting: new Fifo(),
+        waitingWeight: 0,
+        refusedTimeoutMs: 0,
+        overloadEndMs: 0,
+      };
       this.#shards.set(shardId, shard);
     }
     return shard;

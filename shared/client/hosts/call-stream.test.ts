@@ -5,9 +5,9 @@ import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../errors.js";
 import type { CallsReplySent } from "../../wire/index.js";
+import { SHARD_WINDOW_BYTES } from "./call-queue.js";
 import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
-import { LARGE_WINDOW_BYTES } from "./large-calls.js";
 import { Liveness } from "./liveness.js";
 import type { Question } from "./open-calls.js";
 
@@ -124,7 +124,7 @@ test("large commands have a window for each shard, and one that ends while it wa
   t.mock.method(link, "call", (_: unknown, { shardId }: { shardId: number }, { timeoutMs }: { timeoutMs: number }) => {
     return new Promise((answer) => sent.push({ shardId, timeoutMs, answer }));
   });
-  const command = new Uint8Array(LARGE_WINDOW_BYTES / 2);
+  const command = new Uint8Array(SHARD_WINDOW_BYTES / 2);
   const propose = (shardId: number, timeoutMs: number, signal = new AbortController().signal) =>
     link.ask(shardId, { propose: { shardId, command } }, { timeoutMs, signal }).catch((error) => error);
   const cancel = new AbortController();

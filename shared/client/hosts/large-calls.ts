@@ -5,9 +5,7 @@
  * Invariant: each shard has its own window, so one without a quorum holds up no other.
  */
 import type { ShardId } from "../../types/ids.js";
-
-/** A call is sent while less than this is open, so none is too large. */
-export const LARGE_WINDOW_BYTES = 4 * 1024 * 1024;
+import { SHARD_WINDOW_BYTES } from "./call-queue.js";
 
 interface Shard {
   openBytes: number;
@@ -34,7 +32,7 @@ export class LargeCalls {
 
 function fill(shard: Shard): void {
   for (const call of shard.waiting) {
-    if (shard.openBytes >= LARGE_WINDOW_BYTES) return;
+    if (shard.openBytes >= SHARD_WINDOW_BYTES) return;
     shard.waiting.delete(call);
     shard.openBytes += call.bytes;
     call.send();
