@@ -16,7 +16,7 @@ import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ShardRegistry } from "../../shared/client/index.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import type { RegistryView } from "../../shared/types/control.js";
-import { Hosts, SHARD } from "./hosts.js";
+import { Hosts, reservedAddress, SHARD } from "./hosts.js";
 import { createSteadyEnv } from "./steady.js";
 import { tempDir } from "./temp.js";
 import { eventually, HANG_MS } from "./wait.js";
@@ -112,7 +112,8 @@ export class CutHosts {
     };
     const master = { nats: new SimBroker({ env }).createBus("host"), client: () => client };
     const dataDir = join(await tempDir(), "outsider");
-    const outsider = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir, env, master, ...options });
+    const apiAddress = await reservedAddress();
+    const outsider = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir, env, master, ...options, apiAddress });
     t.after(() => outsider.close());
     return new CutHosts(t, hosts, fronts, outsider);
   }

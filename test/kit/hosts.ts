@@ -1,6 +1,7 @@
 /** A few NodeHosts in one process, with real disks and sockets and one kv shard. */
 import * as path from "node:path";
 import type { TestContext } from "node:test";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
 import {
   type ClusterInfo,
@@ -38,11 +39,12 @@ export class Hosts {
   /** Opens or reopens host `i`, at its previous address if it had one. */
   async openHost(i: number): Promise<NodeHost> {
     const host = await NodeHost.open({
-      raftAddress: this.addresses[i] ?? "127.0.0.1:0",
+      raftAddress: this.addresses[i] ?? (await reservedAddress()),
       dataDir: this.dataDir(i),
       rttMs: 10,
       env: createSteadyEnv(),
       ...this.#extra,
+      ...(this.#extra.apiAddress === "127.0.0.1:0" ? { apiAddress: await reservedAddress() } : {}),
     });
     this.hosts[i] = host;
     this.addresses[i] = host.raftAddress;
@@ -112,6 +114,12 @@ export class Hosts {
   async close(): Promise<void> {
     await Promise.all(this.hosts.map((host) => host?.close()));
   }
+}
+
+/** An address that can be bound again after a close. The kernel may give a port that it chose to any other socket. */
+export async function reservedAddress(): Promise<string> {
+  const [port] = await freePortTriples(1);
+  return `127.0.0.1:${port}`;
 }
 
 export function kvPut(key: string, value: string): Uint8Array {
