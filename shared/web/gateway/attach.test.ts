@@ -440,6 +440,8 @@ test("readers at any position and of any speed share one upstream, and each gets
   assert.deepEqual((await follow("late", 59).next()).value, { key: 61, value: "last" });
   await assert.rejects(follow("ahead", 62).next(), { code: "DL_ERR_OBJECT_REPLACED" });
 
+  // The late reader has read the row by itself. Ann gets it from the feed, which may still pause after the large rows.
+  await eventually("ann has the row before she loses her right", () => keysOf(early).at(-1) === 61);
   banned.add("ann").add("eve");
   t.after(() => banned.clear());
   await assert.rejects(follow("eve", 61).next(), { code: "DL_ERR_NOT_AUTHORIZED" });
