@@ -11,7 +11,7 @@ import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import type { Limit } from "../../deploy/cli/local/wait.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { assertPrinted, blocksOf, linesOf, untilPrinted } from "../pack/reader.js";
+import { blocksOf, linesOf, printedBy, untilPrinted } from "../pack/reader.js";
 import { DRUMLINE, limitOf, ROOT, tempDir } from "./kit.js";
 import { OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
 
@@ -65,7 +65,7 @@ class Shell {
     const pattern = new RegExp(`${mark} begins\n(.*)${mark} ends with (\\d+)\n`, "s");
     const [, output = "", code] = await untilPrinted(this.#shell, pattern);
     assert.equal(code, "0", `${line}\n${output}`);
-    assertPrinted(line, output);
+    assert.equal(output.trim(), printedBy(line) ?? output.trim(), line);
     return output;
   }
 }

@@ -12,7 +12,7 @@ import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
 import { copyCheckout, installPacked, npmPack, pack, run } from "./pack.js";
-import { blocksOf, linesOf, printedBy, Reader, untilPrinted, withoutSlowCalls } from "./reader.js";
+import { blocksOf, linesOf, printedBy, Reader, untilPrinted } from "./reader.js";
 
 const ENTRIES = [
   ["drumline", "NodeHost"],
@@ -170,7 +170,7 @@ test("the first object of the README keeps a deposit through kill -9, and refuse
   // Without `close`, the program goes on running.
   reader.save("bank.mjs", program.replace("await drumline.close();", ""));
   const first = reader.start(start);
-  await untilPrinted(first, /^\d+\n/m);
+  await untilPrinted(first, /\n/);
   assert.match(await reader.type("npx drumline status --master ./data"), /hosts +1 up/);
   const refused = reader.start(start);
   assert.equal(await refused.exited, 1);
@@ -178,7 +178,7 @@ test("the first object of the README keeps a deposit through kill -9, and refuse
   assert.ok(first.running);
   await reader.type("kill -9 $(cat data/LOCK)");
   await first.exited;
-  assert.equal(withoutSlowCalls(first.output), "100\n");
+  assert.equal(first.output, "100\n");
 
   // With `close` at its end, the program must end by itself.
   reader.save("bank.mjs", program);

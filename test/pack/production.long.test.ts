@@ -8,7 +8,7 @@ import type { OpenCommand } from "../e2e/kit-terminal.js";
 import { tempDir } from "../kit/temp.js";
 import { read } from "../tidy/scan.js";
 import { pack } from "./pack.js";
-import { linesOf, printedBy, Reader, untilPrinted, withoutSlowCalls } from "./reader.js";
+import { linesOf, printedBy, Reader, untilPrinted } from "./reader.js";
 
 const PAGE = "docs/operate/production.md";
 const OBJECTS = /Over HTTP: (http:\/\/[^/]+)/;
@@ -74,6 +74,6 @@ test("the command of drumline.service runs an application with several files and
     await untilPrinted(service, READY);
     assert.equal(await post(`${OBJECTS.exec(service.output)?.[1]}/main/cart/c-1/add`, '["tea"]'), total);
     await stop(service);
-    assert.doesNotMatch(withoutSlowCalls(service.output), / (WARN|ERROR) /);
+    assert.doesNotMatch(service.output, / (WARN|ERROR) /);
   }
 });

@@ -29,17 +29,6 @@ export function printedBy(line: string): string | undefined {
   return /# prints (.*)$/.exec(line)?.[1];
 }
 
-/** On a busy machine any call may take so long that its host warns of it. All other lines stay. */
-export function withoutSlowCalls(output: string): string {
-  return output.replaceAll(/^.* a slow call blocked this host\b.*\n/gm, "");
-}
-
-/** Fails if the comment of the line says that it prints something else. */
-export function assertPrinted(line: string, output: string): void {
-  const expected = printedBy(line);
-  if (expected !== undefined) assert.equal(withoutSlowCalls(output).trim(), expected, line);
-}
-
 export class Reader {
   readonly folder: string;
   readonly #t: TestContext;
@@ -81,7 +70,7 @@ export class Reader {
   async type(line: string): Promise<string> {
     const command = this.start(line);
     assert.equal(await command.exited, 0, `${line}\n${command.output}`);
-    assertPrinted(line, command.output);
+    assert.equal(command.output.trim(), printedBy(line) ?? command.output.trim(), line);
     return command.output;
   }
 }

@@ -18,7 +18,7 @@ import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
 import { read } from "../tidy/scan.js";
 import { pack } from "./pack.js";
-import { assertPrinted, untilPrinted } from "./reader.js";
+import { printedBy, untilPrinted } from "./reader.js";
 
 const NETWORK = `127.${randomInt(1, 255)}.${randomInt(1, 255)}.`;
 const TUTORIAL = read("docs/start/tutorial.md").replaceAll("127.0.0.", NETWORK);
@@ -68,7 +68,7 @@ class Shell {
     } else {
       const command = this.#start(line.replace("git+file://$PWD/../drumline", this.#tarball));
       assert.equal(await command.exited, 0, `${line}\n${command.output}`);
-      assertPrinted(line, command.output);
+      assert.equal(command.output.trim(), printedBy(line) ?? command.output.trim(), line);
       if (line === "node --test") assert.match(command.output, /^\S+ pass [1-9]/m);
       this.folder = join(this.folder, /&& cd (\S+)$/.exec(line)?.[1] ?? "");
     }

@@ -211,7 +211,6 @@ const FIRST = [
   "test/chaos/lost-disk.root.test.ts",
   "test/chaos/objects.long.test.ts",
   "test/compat/programs.long.test.ts",
-  "test/e2e/by-hand.long.test.ts",
   "test/e2e/demo.long.test.ts",
   "test/e2e/examples.long.test.ts",
   "test/e2e/object-limits.long.test.ts",
@@ -230,10 +229,11 @@ const FIRST = [
 ];
 
 /**
- * They need both cores: for answers within the default timeout, to restart a host within `downAfter`, or to end a split
- * before the masters abort it. So they run after all other files.
+ * They need both cores: for answers within the default timeout, to restart a host within `downAfter`, to end a split
+ * before the masters abort it, or to get no warning of a slow call. So they run after all other files.
  */
 const ALONE = [
+  "test/e2e/by-hand.long.test.ts",
   "test/e2e/large-writes.long.test.ts",
   "test/e2e/lasting.long.test.ts",
   "test/e2e/mixed-heaps.long.test.ts",
