@@ -39,10 +39,10 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const { hostAddresses } = deployment;
   const [inMemory, onDisk] = [useCommand(deployment, old.main, "kv"), useCommand(deployment, today, "kv-disk")];
   const shardIds = await Promise.all([inMemory, onDisk]);
-  await useHosts(HostClient, hostAddresses, shardIds);
   const views = new HostViews();
   t.after(() => views.close());
   await awaitStrength(shardIds, { limit, views, voters: 3, addresses: () => hostAddresses });
+  await useHosts(HostClient, hostAddresses, shardIds);
 
   const writers = new Writers();
   const clients: ShardClient[] = [];
@@ -96,6 +96,9 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   for (const name of ["h1", "m1"] as const) await replace(name, today);
   const level = async (): Promise<number> => JSON.parse(await deployment.run(today, "status --json")).featureLevel;
   assert.equal(await level(), from.featureLevel, "a master of the old build is left");
+  // `useHosts` needs leaders that stay, and the masters balance them soon after the last restart of a host. The hold
+  // begins one step early, because it does not stop a transfer that is already ordered.
+  for (const shardId of shardIds) await deployment.run(today, `shard hold ${shardId} --for 1h --reason test`);
   await replace("m3", today);
   await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL);
 
@@ -137,7 +140,10 @@ async function useCommand(deployment: MixedDeployment, program: string, app: str
   return shardId;
 }
 
-/** Makes the calls of HostClient that neither the commands nor ShardClient use. */
+/**
+ * Makes the calls of HostClient that neither the commands nor ShardClient use. HostClient does not repeat a call, so a
+ * change of leader would fail it.
+ */
 async function useHosts(Client: typeof HostClient, addresses: string[], shardIds: number[]): Promise<void> {
   for (const address of addresses) {
     const client = new Client(address);
