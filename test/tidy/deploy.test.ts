@@ -278,18 +278,6 @@ test("documented passwords begin with a letter, so that NATS accepts them withou
   for (const before of made) assert.match(before, /(=p|^")$/);
 });
 
-test("alerts link to a chapter of the runbook", () => {
-  const { groups }: { groups: { rules: { alert: string; annotations: { runbook: string } }[] }[] } = parse(
-    read("deploy/monitoring/alerts.yml"),
-  );
-  const chapters = [...read("deploy/RUNBOOK.md").matchAll(/^## (.*)$/gm)].map(([, title = ""]) => {
-    return `RUNBOOK.md#${title.toLowerCase().replaceAll(" ", "-")}`;
-  });
-  const rules = groups.flatMap((group) => group.rules);
-  assert.ok(rules.length >= 8);
-  for (const { alert, annotations } of rules) assert.ok(chapters.includes(annotations.runbook), alert);
-});
-
 test("alerts and dashboard use durations in seconds, as Prometheus and Grafana expect", () => {
   for (const path of ["deploy/monitoring/alerts.yml", "deploy/monitoring/grafana.json"]) {
     assert.match(read(path), /drumline_wal_write_seconds_bucket/);

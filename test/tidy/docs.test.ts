@@ -1,10 +1,13 @@
 /**
  * Checks that everything named in the documents exists: linked files, paths in backquotes, npm scripts, and packages.
+ * Also checks the links from alerts to the runbook.
  */
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { existsSync, readdirSync } from "node:fs";
 import { join, posix } from "node:path";
 import { test } from "node:test";
+import { parse } from "yaml";
 import { ROOT, read, textFiles } from "./scan.js";
 
 const documents = textFiles().filter((path) => path.endsWith(".md"));
@@ -33,18 +36,49 @@ test("links between documents are valid", () => {
   assert.deepEqual(broken, []);
 });
 
-/** The anchors that GitHub generates for headings. */
+/** The anchors that GitHub generates for headings, and each `<a id="…">`, which keeps links to a renamed heading valid. */
 function anchorsOf(path: string): Set<string> {
-  const headings = [...prose(path).matchAll(/^#+ (.*)$/gm)].map(([, text = ""]) => text);
-  return new Set(
-    headings.map((text) =>
-      text
-        .toLowerCase()
-        .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
-        .replaceAll(" ", "-"),
-    ),
+  const page = prose(path);
+  const generated = [...page.matchAll(/^#+ (.*)$/gm)].map(([, heading = ""]) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
+      .replaceAll(" ", "-"),
   );
+  const explicit = [...page.matchAll(/<a id="([^"]+)">/g)].map(([, id = ""]) => id);
+  return new Set([...generated, ...explicit]);
 }
+
+const ALERTS = "deploy/monitoring/alerts.yml";
+
+function assertRunbookLinksResolve(alerts: string): void {
+  const { groups }: { groups: { rules: { alert?: string; annotations?: { runbook?: string } }[] }[] } = parse(alerts);
+  const rules = groups.flatMap((group) => group.rules).filter((rule) => rule.alert !== undefined);
+  assert.ok(rules.length >= 8, `found only ${rules.length} alerts`);
+  const sections = [...anchorsOf("deploy/RUNBOOK.md")].map((anchor) => `RUNBOOK.md#${anchor}`);
+  const broken = rules
+    .filter(({ annotations }) => !sections.includes(annotations?.runbook ?? ""))
+    .map(({ alert, annotations }) => `${alert}: ${annotations?.runbook}`);
+  assert.deepEqual(broken, []);
+}
+
+test("each alert links to a section of the runbook", () => {
+  assertRunbookLinksResolve(read(ALERTS));
+});
+
+// Operators copy the alerts into Prometheus once, and keep using them after they upgrade Drumline.
+test("the runbook links in the alerts of every release resolve", async (t) => {
+  const tarballs = readdirSync(join(ROOT, "test/compat"))
+    .map((release) => `test/compat/${release}/package.tgz`)
+    .filter(exists);
+  assert.ok(tarballs.length > 0, "the scan sees the releases");
+  for (const tarball of tarballs) {
+    await t.test(tarball, () => {
+      const alerts = execFileSync("tar", ["-xzOf", tarball, `package/${ALERTS}`], { cwd: ROOT, encoding: "utf8" });
+      assertRunbookLinksResolve(alerts);
+    });
+  }
+});
 
 /** Paths may be relative to the root; a file name alone may refer to any file. */
 test("files named in documents exist", () => {
