@@ -122,7 +122,7 @@ export abstract class HostCalls {
     this.uploads = new Uploads(parts.files, options.dataDir, () => parts.env.now());
     this.clock = parts.clock;
     this.calls = new Calls(parts.engine, parts.env, exporterOf(parts));
-    this.#watches = new StateWatches(this.calls, parts.env);
+    this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
   }
 
   /**

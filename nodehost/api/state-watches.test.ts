@@ -177,12 +177,14 @@ test("machines of all kinds can be watched, also while they answer late", async 
   }
 });
 
-test("costly watches together take a tenth of the thread, and a cheap one does not wait for them", async () => {
+/** Counts the queries of ten watches of 2 ms and of one cheap watch, during 100 writes in 5 s. */
+async function countQueries({ isBusy = false, changes = true }): Promise<{ costly: number; cheap: number }> {
   const sim = await SimCluster.open({ hosts: 1 });
   const asked = { costly: 0, cheap: 0 };
   const lookup = (query: unknown): number => {
-    if (query === "costly") sim.machine(0).block(10);
-    return ++asked[query === "costly" ? "costly" : "cheap"];
+    if (query === "costly") sim.machine(0).block(2);
+    const count = ++asked[query === "costly" ? "costly" : "cheap"];
+    return changes ? count : 0;
   };
   const snapshots = { async saveSnapshot() {}, async recoverFromSnapshot() {} };
   const create = () => ({ update: () => ({ value: 1 }), lookup, close() {}, ...snapshots });
@@ -197,15 +199,32 @@ test("costly watches together take a tenth of the thread, and a cheap one does n
   const readers = ["cheap", ...Array.from({ length: 10 }, () => "costly")].map(read);
   await sim.world.run(2_000);
   asked.costly = 0;
-  for (let i = 0; i < 200; i++) {
+  const otherWork = isBusy ? host.options.env?.timers.every(0, () => sim.machine(0).block(2)) : undefined;
+  for (let i = 0; i < 100; i++) {
     void host.propose(host.getNoOPSession(SHARD), "x");
     await sim.world.run(50);
   }
-  assert.ok(asked.costly >= 70 && asked.costly <= 130, `${asked.costly} queries of 10 ms in 10 s`);
-  assert.ok(asked.cheap >= 180, `${asked.cheap} cheap queries after 200 writes`);
+  otherWork?.cancel();
   for (const stop of stops) stop.abort();
   await sim.world.until(Promise.all(readers));
   await sim.close();
+  return asked;
+}
+
+test("on an idle host, watches that need 40 % of the thread keep up", async () => {
+  const { costly } = await countQueries({});
+  assert.ok(costly >= 980, `${costly} of 1,000 changes were seen`);
+});
+
+test("on a busy host, costly watches get the share of background work, and a cheap one does not wait for them", async () => {
+  const { costly, cheap } = await countQueries({ isBusy: true });
+  assert.ok(costly >= 250 && costly <= 700, `${costly} queries of 2 ms in 5 s`);
+  assert.ok(cheap >= 90, `${cheap} cheap queries after 100 writes`);
+});
+
+test("costly watches whose answers do not change are asked less often", async () => {
+  const { costly } = await countQueries({ changes: false });
+  assert.ok(costly <= 550, `${costly} queries of 2 ms in 5 s`);
 });
 
 test("a query that blocks its host for longer than an election timeout does not end its own watch", async () => {

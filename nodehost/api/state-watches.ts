@@ -14,6 +14,7 @@
 
 import { createHash } from "node:crypto";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -36,8 +37,13 @@ const CHECK_TIMEOUTS = 10;
  * second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
-/** A query that takes longer than `PAUSE_MS` pauses this many times as long: such queries get a tenth of the thread. */
-const PAUSE_PER_COST = 9;
+/** A query that takes longer is background work: it gets the time that the host's calls leave (slicer.ts). */
+const COSTLY_MS = 0.5;
+/**
+ * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
+ * multiple grows with the number of such watches. It is limited, so that many watches do not lag on an idle host.
+ */
+const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /** A process that was frozen during a query must not silence its watch for minutes. */
 const COST_PAUSE_MAX_MS = 10_000;
 /** Of a longer answer a watch only remembers a hash. */
@@ -61,8 +67,10 @@ class Reader {
   end: OpError | "left" | undefined;
   /** Applied index at the last query. */
   seen: Index | undefined;
-  /** The time for which the last query blocked the thread. */
+  /** The time for which the last query blocked the thread. Queries that answer UNCHANGED do no work, and do not count. */
   costMs = 0;
+  /** "same": the last query computed the answer that the reader already had. "skipped": it answered UNCHANGED. */
+  result: "new" | "same" | "skipped" = "new";
   /** Fingerprint of the last answer. */
   #last: unknown = NOTHING;
   readonly #ended = new AbortController();
@@ -76,9 +84,11 @@ class Reader {
 
   /** Returns NOTHING if the reader has this answer already. */
   ifNew(value: unknown): unknown {
+    this.result = "skipped";
     if (value === UNCHANGED) return NOTHING;
     const fingerprint = fingerprintOf(value);
-    if (fingerprint === this.#last) return NOTHING;
+    this.result = fingerprint === this.#last ? "same" : "new";
+    if (this.result === "same") return NOTHING;
     this.#last = fingerprint;
     return value;
   }
@@ -127,12 +137,16 @@ export class StateWatches {
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #watched = new Map<Replica, Watched>();
   #count = 0;
-  /** The number of watches that pause after a costly query, and the sum of these costs. */
-  readonly #costly = { count: 0, sumMs: 0 };
+  /** The number of watches that pause because of the cost of their query. */
+  #pacedCount = 0;
+  readonly #slicer: Slicer;
+  /** Resolves when all costly queries that wait now have run. */
+  #costlyTail: Promise<unknown> = Promise.resolve();
   /** Only set while there are watches. */
   #timer: TimerHandle | undefined;
 
-  constructor(calls: Calls, env: Pick<Env, "now" | "timers">) {
+  constructor(calls: Calls, env: Pick<Env, "now" | "timers">, slicer: Slicer) {
+    this.#slicer = slicer;
     this.#calls = calls;
     this.#env = env;
   }
@@ -148,7 +162,7 @@ export class StateWatches {
             const change = await changes.next();
             if (change.done === true) return change;
             try {
-              const value = await lookUp(() => this.#ask(change.value, query, reader));
+              const value = await lookUp(() => this.#askInTurn(change.value, query, reader));
               if (value !== NOTHING) return { done: false, value: { value, index: reader.seen ?? 0 } };
             } catch (error) {
               await changes.throw(error);
@@ -206,27 +220,47 @@ export class StateWatches {
     if (reader.end !== "left") throw reader.end;
   }
 
+  /** Costly queries share one place in the slicer's queue, so that a thousand of them do not starve a snapshot. */
+  #askInTurn(replica: Replica, query: unknown, reader: Reader): unknown {
+    if (reader.costMs <= COSTLY_MS) return this.#ask(replica, query, reader);
+    const turn = this.#costlyTail.then(() => this.#slicer.nextStep("background"));
+    const answer = turn.then(() => this.#ask(replica, query, reader));
+    // The next query does not wait for an asynchronous answer, only for the synchronous part of this one.
+    this.#costlyTail = turn.then(forget);
+    return answer;
+  }
+
+  /** Returns the answer, or NOTHING if it has not changed; a promise only if the state machine returns one. */
   #ask(replica: Replica, query: unknown, reader: Reader): unknown {
+    if (reader.end !== undefined) return NOTHING;
+    if (!replica.working) throw replica.whyNotWorking();
     const startMs = this.#env.now();
-    const answer = ask(replica, query, reader);
+    reader.seen = replica.rsm.applied;
+    const found = replica.rsm.lookup(query);
+    const answer = isPromiseLike(found)
+      ? Promise.resolve(found).then((value) => reader.ifNew(value))
+      : reader.ifNew(found);
+    if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
     // The host could hear nobody meanwhile. If that ended the watch, its client would take the query from host to host.
     if (reader.costMs > LOOK_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
 
-  /** Costly watches share their part of the thread, but a cheap one does not wait for the costs of the others. */
-  async #pause(reader: Reader): Promise<void> {
-    const { timers } = this.#env;
-    const costMs = reader.costMs - PAUSE_MS;
-    if (costMs <= 0) return await reader.pause(timers, this.#count * PAUSE_MS);
-    const costly = this.#costly;
-    costly.count += 1;
-    costly.sumMs += costMs;
-    const sharedMs = PAUSE_PER_COST * Math.min(costly.count * costMs, costly.sumMs);
-    await reader.pause(timers, this.#count * PAUSE_MS + Math.min(sharedMs, COST_PAUSE_MAX_MS));
-    costly.count -= 1;
-    costly.sumMs -= costMs;
+  #pause(reader: Reader): Promise<void> {
+    const { costMs, result } = reader;
+    // A query that blocks the host for long cannot be sliced. Without a pause, it would silence the host again and again.
+    const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : LOOK_MS);
+    const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
+    const paused = reader.pause(
+      this.#env.timers,
+      this.#count * PAUSE_MS + Math.min(factor * costMs, COST_PAUSE_MAX_MS),
+    );
+    if (!isPaced) return paused;
+    this.#pacedCount += 1;
+    return paused.then(() => {
+      this.#pacedCount -= 1;
+    });
   }
 
   #add(replica: Replica, reader: Reader): void {
@@ -313,14 +347,6 @@ function notReady({ shardId, replicaId }: Replica, what: string): OpError {
 const NOTHING = Symbol("nothing");
 
 function forget(): void {}
-
-/** Returns the answer, or NOTHING if it has not changed; a promise only if the state machine returns one. */
-function ask(replica: Replica, query: unknown, reader: Reader): unknown {
-  if (!replica.working) throw replica.whyNotWorking();
-  reader.seen = replica.rsm.applied;
-  const found = replica.rsm.lookup(query);
-  return isPromiseLike(found) ? Promise.resolve(found).then((value) => reader.ifNew(value)) : reader.ifNew(found);
-}
 
 function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
   return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
