@@ -20,6 +20,7 @@ import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } f
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
 import type { Capacity } from "./capacity/capacity.js";
+import { HeldProposals, type Proposal } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -103,7 +104,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** True if reads or leader requests wait for the next step. Otherwise a step skips their queues. */
   #asked = false;
   readonly #applyLoop: ApplyLoop;
-  /** Both are created on demand, because most replicas never need them. */
+  /** These are created on demand, because most replicas never need them. */
+  #held: HeldProposals | undefined;
   #restorer: Restorer | undefined;
   #removalGrace: RemovalGrace | undefined;
   #stopped = false;
@@ -307,11 +309,46 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
-      tracker.overload(commands) ??
-      capacity.reserve(this, request, type, commands);
+      tracker.overload(commands);
     if (refusal !== undefined) return refusal;
+    // Commands and barriers keep their order. A membership change need not, and a repair must not wait for a burst.
+    const isBehindHeld = this.#held !== undefined && this.#held.size > 0 && type !== EntryType.ConfigChange;
+    if (isBehindHeld || !capacity.reserve(this, request, type, commands)) {
+      return this.#holdProposal({ request, type, commands, session });
+    }
+    this.#enqueue(request, type, commands, session);
+    return undefined;
+  }
+
+  #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
+    const tracker = this.#tracker;
     tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
     this.ready();
+  }
+
+  #holdProposal(proposal: Proposal): OpError | undefined {
+    const { capacity, env } = this.#ports;
+    this.#held ??= new HeldProposals((next) => this.#submitHeld(next));
+    const held = this.#held;
+    const resume = (): boolean => {
+      const isWaiting = held.release(env.now());
+      // A replica that has written has lost its place among those that wait.
+      if (isWaiting) capacity.writes.wait(this, resume);
+      return isWaiting;
+    };
+    capacity.writes.wait(this, resume);
+    return held.add(proposal);
+  }
+
+  /** Checks again, because the writes ahead of this one may have filled the heap or the disk. */
+  #submitHeld({ request, type, commands, session }: Proposal): OpError | "wait" | undefined {
+    const { capacity } = this.#ports;
+    if (!this.serving) return this.whyNotWorking();
+    if (this.#isTurnedAway(request, type)) return this.stalledError();
+    const refusal = capacity.check(this, request, type, commands);
+    if (refusal !== undefined) return refusal;
+    if (!capacity.reserve(this, request, type, commands)) return "wait";
+    this.#enqueue(request, type, commands, session);
     return undefined;
   }
 
@@ -512,6 +549,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   #failAll(error: OpError): void {
     this.#inbox = undefined;
+    this.#held?.rejectAll(this.whyNotWorking());
     this.#requests?.terminateAll(error);
     this.onStateChange?.();
   }

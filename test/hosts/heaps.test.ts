@@ -253,6 +253,33 @@ test("a burst of writes is held back before it overruns the heap, and then refus
     }
   };
   await world.until(Promise.all(Array.from({ length: 256 }, caller)));
-  assert.deepEqual([...codes], ["DL_ERR_SYSTEM_BUSY", FULL.code]);
+  assert.deepEqual([...codes], [FULL.code]);
   assert.ok(highest > 0.85 && highest < 0.95, `${highest}`);
+});
+
+/** Proposes puts of 100 kB all at once, on hosts whose write budget is about 1 MB. */
+async function burst(count: number, timeoutMs: number, isCutOff = false) {
+  const opened = await open([9_000, 9_000, 9_000]);
+  const { cluster } = opened;
+  if (isCutOff) for (const number of [1, 2]) cluster.crash(number);
+  const requests = Array.from({ length: count }, (_, i) =>
+    cluster.host(0).propose(noOpSession(SHARD), kvPut(`key-${i}`, "x".repeat(100 * KB)), { timeoutMs }),
+  );
+  const results = () => opened.world.until(Promise.all(requests.map(({ completed }) => completed)));
+  return { ...opened, requests, results };
+}
+
+test("a burst above the write budget waits, and a later small write does not overtake it", async () => {
+  const { cluster, requests, results } = await burst(40, 10_000);
+  requests.push(cluster.host(0).propose(noOpSession(SHARD), kvPut("key-39", "last")));
+  assert.deepEqual(new Set((await results()).map(({ code }) => code)), new Set(["completed"]));
+  assert.equal(await cluster.get(0, "key-39"), "last");
+});
+
+test("a write that waits for the budget is rejected at its timeout, and when its host closes", async () => {
+  const expired = (await (await burst(40, 50, true)).results()).at(-1)?.error;
+  assert.deepEqual([expired?.code, expired?.outcome], ["DL_ERR_SYSTEM_BUSY", "rejected"]);
+  const { cluster, results } = await burst(40, 60_000, true);
+  await cluster.close();
+  assert.equal((await results()).at(-1)?.error?.outcome, "rejected");
 });

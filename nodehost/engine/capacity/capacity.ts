@@ -15,7 +15,6 @@ import {
   HAS_FREE_PAGES,
   ONLY_DELETES,
   type ShardCapacity,
-  underWayError,
   type WriteRefusal,
 } from "../../../shared/types/capacity.js";
 import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
@@ -144,19 +143,14 @@ export class Capacity {
     return passes ? undefined : this.#refuse(replica, answer);
   }
 
-  /** Counts a request as under way, or returns the error if too much is. Objects have asked `hasRoom` before. */
-  reserve(
-    replica: HostedReplica,
-    request: RequestState,
-    type: EntryType,
-    commands: readonly Uint8Array[],
-  ): OpError | undefined {
-    if (type !== EntryType.Application || machineOf(replica)[ONLY_DELETES] === undefined) return undefined;
+  /** Counts a request as in flight, or returns false if it must wait. Objects have asked `hasRoom` before. */
+  reserve(replica: HostedReplica, request: RequestState, type: EntryType, commands: readonly Uint8Array[]): boolean {
+    if (type !== EntryType.Application || machineOf(replica)[ONLY_DELETES] === undefined) return true;
     let bytes = 0;
     for (const command of commands) bytes += command.length;
-    if (writerOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return underWayError();
+    if (writerOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return false;
     this.writes.take(replica, request, bytes);
-    return undefined;
+    return true;
   }
 
   #hasRoom(replica: HostedReplica, bytes: number): boolean {
