@@ -294,6 +294,8 @@ const ERROR_REASONS = [
   "maybeTls",
   /** The shard was split, and does not forward the request. Its keyspace has other shards for its slots. */
   "wasSplit",
+  /** The call would wait in the queue of its shard for longer than its timeout allows. */
+  "overloaded",
 ] as const;
 
 /** Tells apart errors of one code that code must treat differently. @internal */

@@ -309,6 +309,18 @@ export interface HostLoad {
   readonly heapDataBytes?: number;
   /** Its shards in memory take only deletions, because the heap is full. */
   readonly heapFull?: boolean;
+  /** Present while the host gets more calls than it can serve. Hosts before version 0.8 never report it. */
+  readonly overload?: HostOverload;
+}
+
+/** The overload of a host, averaged over the last ten seconds. */
+export interface HostOverload {
+  /** Calls that the host or its clients have rejected, because they could not be answered in time. */
+  readonly rejectedPerSecond: number;
+  /** The share of the event loop that queries and the commands of objects take. */
+  readonly busyPercent: number;
+  /** Up to five shards that cause most of the load, the hottest first. */
+  readonly shardIds: ShardId[];
 }
 
 /** Settings with which a host must run the replicas of a shard. */

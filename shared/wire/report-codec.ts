@@ -14,6 +14,7 @@ import type {
   CopyProgress,
   HostDelta,
   HostLoad,
+  HostOverload,
   LogInfo,
   MemberProgress,
   NodeHostInfo,
@@ -208,6 +209,14 @@ function labelsFromWire(labels: { [k: string]: string } | null | undefined): Rec
   return Object.fromEntries(entries.map(([key, value]) => [name(key, "label"), optionalName(value, "label value")]));
 }
 
+function overloadFromWire(m: drumline.v1.HostOverload.$Properties): HostOverload {
+  return {
+    rejectedPerSecond: uint(m.rejectedPerSecond, "rejectedPerSecond"),
+    busyPercent: uint(m.busyPercent, "busyPercent"),
+    shardIds: list(m.shardIds, LIMITS.wireListMax, "shardIds").map((shardId) => uint(shardId, "shardId")),
+  };
+}
+
 function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
   return {
     replicas: uint(m.replicas, "replicas"),
@@ -222,6 +231,7 @@ function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
     diskFull: m.diskFull === true,
     writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),
     writeMicros: uint(m.writeMicros, "writeMicros"),
+    ...(m.overload ? { overload: overloadFromWire(m.overload) } : {}),
     ...(m.dataSizeBytes
       ? { dataFreeBytes: uint(m.dataFreeBytes, "dataFreeBytes"), dataSizeBytes: uint(m.dataSizeBytes, "dataSizeBytes") }
       : {}),
