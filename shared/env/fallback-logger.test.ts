@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createFallbackLogger } from "./fallback-logger.js";
 import { LINES_PER_PERIOD, LineBudget } from "./line-budget.js";
+import { SlowCalls } from "./slow-calls.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
@@ -40,4 +41,16 @@ test("lines that are all of another kind are limited, too", () => {
   const budget = new LineBudget(1_000);
   const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
   assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);
+});
+
+test("a slow call is printed only if it ran for a second, and without its key", () => {
+  const lines: string[] = [];
+  const logger = createFallbackLogger(
+    () => 0,
+    (text) => lines.push(text),
+  );
+  const slowCalls = new SlowCalls(logger);
+  for (const runMs of [250, 999, 1_000]) slowCalls.log({ shardId: 1, key: "ann@example.com", method: "a", runMs }, 0);
+  assert.equal(lines.length, 1);
+  assert.match(lines[0] ?? "", /\(shardId=1, method="a", runMs=1000\)$/);
 });

@@ -7,6 +7,8 @@ import { type Logger, silentLogger } from "./env.js";
 import { LineBudget } from "./line-budget.js";
 
 const PERIOD_MS = 60_000;
+/** A call that blocks the process for this long can cause elections and timeouts. */
+const HARMFUL_RUN_MS = 1_000;
 const FALLBACK = Symbol("fallback");
 
 /** True unless the application reads this log. */
@@ -36,7 +38,10 @@ export function createFallbackLogger(
     ...silentLogger,
     [FALLBACK]: true,
     warn(fields, message) {
-      if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
+      if ("runMs" in fields) {
+        // A slow call has not failed, so it is no reason to print a key, which is often an email address.
+        if (Number(fields.runMs) >= HARMFUL_RUN_MS) print({ ...common, ...fields, key: undefined }, message);
+      } else if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
     },
     error: (fields, message) => print({ ...common, ...fields }, message),
     child: (fields) => withFields({ ...common, ...fields }),
