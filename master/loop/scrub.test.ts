@@ -128,6 +128,7 @@ test("damage is named although the hashes are equal, however long the reading ta
   r.scrubber.begin([1], "test");
   await r.scrubber.ended();
   const { equal, findings } = r.scrubber.progress;
+  assert.ok(r.scrubber.progress.steps > 0, "reading counts as progress");
   const [, second, third] = votersOf(r.world);
   assert.deepEqual(
     findings.map((f) => [f.verdict, ...f.replicaIds]),

@@ -7,8 +7,8 @@
  * A hash may be a stored sum, so every replica also reads its data against the checksums (nodehost/api/data-reader.ts).
  * A replica that finds damage reports it by itself, and the scrub only names it.
  *
- * The load is limited: two shards at a time, and after each check a pause of the same length. A run ends with the
- * leadership in which it started.
+ * The load is limited: two shards at a time, and after each comparison a pause of the same length. Hosts limit the rate
+ * of reading themselves. A run ends with the leadership in which it started.
  */
 
 import type { ClientAccess } from "../../shared/access/index.js";
@@ -64,6 +64,8 @@ export interface ScrubProgress {
   readonly total: number;
   readonly checked: number;
   readonly equal: number;
+  /** Counts the answers of hosts that are still reading, so that clients see progress within a large shard. */
+  readonly steps: number;
   readonly findings: readonly ScrubFinding[];
 }
 
@@ -71,7 +73,7 @@ const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
 /** A replica that has not applied the mark within this time is left out of the comparison. */
 const TIMEOUT_MS = 30_000;
-const ASK_AGAIN_MS = 50;
+const ASK_AGAIN_MS = 10;
 const ASK_AGAIN_MAX_MS = 2_000;
 /** A replica that finds damage is removed within seconds, and must be asked before that. */
 const ASK_READER_MAX_MS = 250;
@@ -84,6 +86,7 @@ const NEVER: ScrubProgress = {
   total: 0,
   checked: 0,
   equal: 0,
+  steps: 0,
   findings: [],
 };
 
@@ -144,8 +147,8 @@ export class Scrubber {
       for (const shardId of next) {
         if (this.#view() === undefined) return;
         const begunMs = env.now();
-        await this.#scrub(shardId);
-        await this.#wait(Math.max(PAUSE_MIN_MS, env.now() - begunMs));
+        const readMs = await this.#scrub(shardId);
+        await this.#wait(Math.max(PAUSE_MIN_MS, env.now() - begunMs - readMs));
       }
     };
     await Promise.all(Array.from({ length: AT_ONCE }, work));
@@ -159,12 +162,17 @@ export class Scrubber {
     return view?.masterTerm === this.#term ? view : undefined;
   }
 
-  async #scrub(shardId: ShardId): Promise<void> {
+  /** Resolves to the time that the hosts took to read their data. */
+  async #scrub(shardId: ShardId): Promise<number> {
+    const { env } = this.#options;
+    let readMs = 0;
     let verdict: Checked;
     let ofData: Finding[] = [];
     try {
       verdict = await this.#check(shardId);
+      const comparedMs = env.now();
       ofData = await this.#readData(shardId, verdict.index);
+      readMs = env.now() - comparedMs;
       // Check again: only a difference that persists counts.
       if (verdict.kind === "diverged") {
         const again = await this.#check(shardId);
@@ -177,6 +185,7 @@ export class Scrubber {
       verdict = { kind: "unchecked", replicaIds: [], text: errorText(error), index: 0 };
     }
     this.#note(shardId, verdict, ofData);
+    return readMs;
   }
 
   #note(shardId: ShardId, { kind, text, index, replicaIds }: Checked, ofData: readonly Finding[]): void {
@@ -241,6 +250,7 @@ export class Scrubber {
         if (answer.replicaId !== replicaId) throw new OpError("DL_ERR_REPLICA_REMOVED", `replica ${replicaId}`);
         if (kind !== "reading") return { kind, problem };
         heardMs = env.now();
+        this.#progress = { ...this.#progress, steps: this.#progress.steps + 1 };
       } catch (error) {
         if (heardMs === undefined) return { kind: "", problem: "" };
         const mayPass = isOpError(error) && error.retryable && env.now() - heardMs < TIMEOUT_MS;

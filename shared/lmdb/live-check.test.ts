@@ -1,5 +1,6 @@
 /** The check of an environment in use, with the records of kv-disk. */
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -52,6 +53,20 @@ test("a table that grows during its check is sound", async (t) => {
   });
   for (let n = 500; !isDone; n += 5) await put(n % 1_500, 5, "x".repeat(20_000));
   await checked;
+});
+
+test("consecutive checks share one child, which sees the present content of each file", async (t) => {
+  const [one, other] = [await filled(t), await filled(t)];
+  await one.table.check(NEVER);
+  const onSpawn = t.mock.fn();
+  subscribe("child_process", onSpawn);
+  t.after(() => unsubscribe("child_process", onSpawn));
+  for (let n = 0; n < 20; n++) await (n % 2 === 0 ? one : other).table.check(NEVER);
+  assert.equal(onSpawn.mock.callCount(), 0);
+  changePages(one.directory, LEAF, (page) => page.fill(0xfe, 24));
+  await assert.rejects(one.table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT" });
+  assert.equal(onSpawn.mock.callCount(), 1, "a new child confirms the damage");
+  await other.table.check(NEVER);
 });
 
 test("pages that crash their reader are damage, and cost only the child", async (t) => {

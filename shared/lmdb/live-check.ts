@@ -5,16 +5,12 @@
  * Invariants: as in walk.ts, only the child's verdict or its crash counts as damage. No reader of a child stays behind
  * in the lock file, where it would keep LMDB from reusing pages.
  */
-import { spawn } from "node:child_process";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../errors.js";
-import { LIMITS } from "../limits.js";
-import { firstError, verdictOf, type Walked, withoutPreloads } from "./walk.js";
-
-/** Of the child's output only the end counts. */
-const OUTPUT_LENGTH_MAX = 4_096;
+import { CheckProcess } from "./check-process.js";
+import { type Walked, withoutPreloads } from "./walk.js";
 
 export interface LiveCheck {
   readonly db: Pick<RootDatabase, "readerCheck">;
@@ -28,12 +24,14 @@ export interface LiveCheck {
 
 /**
  * Rejects with DL_ERR_LOGDB_CORRUPT for damage, with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could
- * not run to its end. Settles when the child has ended.
+ * not run to its end. Settles when no child has the file open.
  */
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");
-  const read = (): Promise<Walked> => withoutPreloads((env) => run(check, env));
-  const first = await read();
+  const program = fileURLToPath(check.program);
+  const read = (): Promise<Walked> => withoutPreloads((env) => run(check, () => new CheckProcess(program, env)));
+  const reused = await run(check, () => CheckProcess.takeIdle(program));
+  const first = reused.verdict === "notBegun" ? await read() : reused;
   // A finding costs the replica its place. Damage on the disk is found again, and a mishap of one process is not.
   const { verdict, ended } = first.verdict === "damaged" ? await read() : first;
   if (verdict === "sound") return;
@@ -43,46 +41,15 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheck, env: NodeJS.ProcessEnv): Promise<Walked> {
-  if (check.signal.aborted) return { verdict: "unfinished", ended: "canceled" };
+async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<Walked> {
+  const { directory, isWhole = false, signal } = check;
+  if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {
-    return await runChild(check, env);
+    const result = await child()?.check({ directory: resolve(directory), isWhole }, signal);
+    return result ?? { verdict: "notBegun", ended: "no child is idle" };
   } catch (error) {
     return { verdict: "notBegun", ended: errorText(error) };
   } finally {
     check.db.readerCheck();
   }
-}
-
-/** A large file takes long, so the time limit counts from the child's last sign of progress. */
-function runChild({ directory, program, isWhole, signal }: LiveCheck, env: NodeJS.ProcessEnv): Promise<Walked> {
-  return new Promise((resolve, reject) => {
-    const args = [fileURLToPath(program), directory, isWhole ? "whole" : "sliced"];
-    const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe"], windowsHide: true });
-    const kill = (): void => void child.kill("SIGKILL");
-    const silence = setTimeout(kill, LIMITS.lmdbWalkMs);
-    const forget = (): void => {
-      clearTimeout(silence);
-      signal.removeEventListener("abort", kill);
-    };
-    let [stdout, stderr] = ["", ""];
-    signal.addEventListener("abort", kill);
-    child.on("error", (error) => {
-      forget();
-      reject(error);
-    });
-    child.on("close", (code, ending) => {
-      forget();
-      const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (ending ?? firstError(stderr));
-      resolve({ verdict: verdictOf(stdout, { signal: ending, code }), ended });
-    });
-    // A process that could not be created for lack of descriptors has no pipes.
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
-      silence.refresh();
-      stdout = (stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
-    });
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      stderr = (stderr + text).slice(-OUTPUT_LENGTH_MAX);
-    });
-  });
 }

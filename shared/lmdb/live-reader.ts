@@ -9,6 +9,7 @@
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { open, type RootDatabase, type Transaction } from "lmdb";
 import { detailOf, errorText, isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
@@ -36,24 +37,35 @@ const UNCOPIED = {
   decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
 };
 
-/** The whole program of a child. Arguments: the directory, and "whole" or "sliced". */
-export function checkAsChild(checker: RecordChecker): never {
-  const directory = process.argv[2] ?? "";
+/** One line of the child's stdin, as JSON. */
+export interface CheckRequest {
+  readonly directory: string;
+  readonly isWhole: boolean;
+}
+
+/** The whole program of a child. It checks one environment per request, and exits after a check that does not pass. */
+export async function checkAsChild(createChecker: () => RecordChecker): Promise<never> {
   try {
     yieldProcessor();
-    // lmdb may crash on a file that it cannot open, which would look like damage.
-    accessSync(join(directory, "data.mdb"), constants.R_OK);
-    accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
-    writeSync(STDOUT, WalkStep.Begun);
-    const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
-    readRecords(db, checker, pace, process.argv[3] === "whole" ? Number.POSITIVE_INFINITY : COMMITS_MAX);
-    writeSync(STDOUT, WalkStep.Sound);
+    for await (const line of createInterface({ input: process.stdin })) await check(JSON.parse(line), createChecker());
   } catch (error) {
     writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
     writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
   }
   // A preload may have left timers or servers.
   process.exit(0);
+}
+
+async function check({ directory, isWhole }: CheckRequest, checker: RecordChecker): Promise<void> {
+  // lmdb may crash on a file that it cannot open, which would look like damage.
+  accessSync(join(directory, "data.mdb"), constants.R_OK);
+  accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
+  writeSync(STDOUT, WalkStep.Begun);
+  const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
+  readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
+  // The host may remove or replace the file as soon as it has the verdict.
+  await db.close();
+  writeSync(STDOUT, WalkStep.Sound);
 }
 
 function yieldProcessor(): void {

@@ -109,7 +109,7 @@ export async function openCheckedLmdb<T>(
   }
 }
 
-/** The checks in progress. The file may be removed or replaced after `close`, so no child may outlive it. */
+/** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
 class Checks {
   /** No check has passed since the crash. */
   isDue: boolean;

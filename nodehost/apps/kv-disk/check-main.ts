@@ -32,4 +32,4 @@ class PairChecker implements RecordChecker {
   }
 }
 
-checkAsChild(new PairChecker());
+await checkAsChild(() => new PairChecker());

@@ -33,4 +33,4 @@ class StoreChecker implements RecordChecker {
   }
 }
 
-checkAsChild(new StoreChecker());
+await checkAsChild(() => new StoreChecker());

@@ -293,7 +293,8 @@ export class MasterClient {
 
   /**
    * Compares the states of the replicas of shards, and resolves when that has ended. A minority that differs is
-   * quarantined and replaced. After `timeoutMs` (default 60,000) rejects with DL_ERR_TIMEOUT; the masters continue.
+   * quarantined and replaced. Rejects with DL_ERR_TIMEOUT after `timeoutMs`, or by default after 60 seconds without
+   * progress. The masters continue in both cases.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
     checkOrder(this.#link.check, options, NAMES.scrub);
@@ -307,7 +308,7 @@ export class MasterClient {
       const isOurs = now.startedAtMs === startedAtMs;
       if (now.running && isOurs) {
         await options?.onProgress?.({ checked, total });
-        return { waits: `${checked} of ${total} shards have been compared` };
+        return { waits: `${checked} of ${total} shards have been compared`, progress: checked + now.steps };
       }
       const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
       return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };

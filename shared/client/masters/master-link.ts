@@ -37,19 +37,25 @@ export class MasterLink {
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
   }
 
-  /** Polls until `look` is done. The masters may have no leader in the meantime. */
+  /**
+   * Polls until `look` is done. The masters may have no leader in the meantime. The default timeout starts again whenever
+   * `progress` grows. A timeout that the caller has set limits the whole wait.
+   */
   async until<T>(
     options: WaitOptions<never> | undefined,
-    look: () => Promise<{ readonly done: T } | { readonly waits: string }>,
+    look: () => Promise<{ readonly done: T } | { readonly waits: string; readonly progress?: number }>,
   ): Promise<T> {
     const { timeoutMs = DEFAULT_WAIT_MS, signal, failFast } = options ?? {};
-    const endMs = performance.now() + timeoutMs;
+    let endMs = performance.now() + timeoutMs;
+    let progress = 0;
     let waits = "no master answered";
     for (;;) {
       const found = await (failFast === true ? look() : unlessSilent(look));
       if (found !== undefined) {
         if ("done" in found) return found.done;
         waits = found.waits;
+        if (options?.timeoutMs === undefined && (found.progress ?? 0) > progress) endMs = performance.now() + timeoutMs;
+        progress = found.progress ?? 0;
       }
       if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
       if (performance.now() + POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);

@@ -1,0 +1,104 @@
+/**
+ * The child processes that check LMDB environments (live-reader.ts). Starting Node costs far more than checking a small
+ * file, so a child waits a while for the next check.
+ *
+ * Invariant: a child is used again only after a check that passed. Every other check settles when its child has exited.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { Socket } from "node:net";
+import { LIMITS } from "../limits.js";
+import type { CheckRequest } from "./live-reader.js";
+import { firstError, verdictOf, type Walked } from "./walk.js";
+import { WalkStep } from "./walk-steps.js";
+
+/** Only the end of the child's output is kept. */
+const OUTPUT_LENGTH_MAX = 4_096;
+const IDLE_MS = 5_000;
+
+/** The idle child of each program. All hosts of a process share them. */
+const idle = new Map<string, CheckProcess>();
+
+export class CheckProcess {
+  readonly #program: string;
+  readonly #child: ChildProcess;
+  #stdout = "";
+  #stderr = "";
+  /** Kills the child when a check makes no progress, or when no further check comes. */
+  #timer: NodeJS.Timeout | undefined;
+  #settle: ((result: Walked) => void) | undefined;
+
+  /** The caller must call `check` immediately. */
+  static takeIdle(program: string): CheckProcess | undefined {
+    const found = idle.get(program);
+    idle.delete(program);
+    return found;
+  }
+
+  constructor(program: string, env: NodeJS.ProcessEnv) {
+    this.#program = program;
+    const child: ChildProcess = spawn(process.execPath, [program], { env, windowsHide: true });
+    this.#child = child;
+    child.on("error", (error) => this.#onExit({ verdict: "notBegun", ended: error.message }));
+    child.on("close", (code, signal) => {
+      const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstError(this.#stderr));
+      this.#onExit({ verdict: verdictOf(this.#stdout, { signal, code }), ended });
+    });
+    // A process that could not be created for lack of descriptors has no pipes.
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onOutput(text));
+    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+      this.#stderr = (this.#stderr + text).slice(-OUTPUT_LENGTH_MAX);
+    });
+    // A request cannot be written to a child that has exited. The "close" event reports that.
+    child.stdin?.on("error", () => {});
+  }
+
+  /** A large file takes long, so the time limit counts from the child's last sign of progress. */
+  async check(request: CheckRequest, signal: AbortSignal): Promise<Walked> {
+    [this.#stdout, this.#stderr] = ["", ""];
+    this.#killAfter(LIMITS.lmdbWalkMs, "ref");
+    signal.addEventListener("abort", this.#kill);
+    this.#child.stdin?.write(`${JSON.stringify(request)}\n`);
+    const result = await new Promise<Walked>((resolve) => {
+      this.#settle = resolve;
+    });
+    this.#settle = undefined;
+    signal.removeEventListener("abort", this.#kill);
+    return result;
+  }
+
+  #onOutput(text: string): void {
+    if (this.#settle === undefined) return;
+    this.#timer?.refresh();
+    this.#stdout = (this.#stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
+    if (this.#child.killed || !this.#stdout.includes(WalkStep.Sound)) return;
+    if (idle.has(this.#program)) this.#kill();
+    else {
+      idle.set(this.#program, this);
+      this.#killAfter(IDLE_MS, "unref");
+      this.#settle({ verdict: "sound", ended: "" });
+    }
+  }
+
+  #onExit(result: Walked): void {
+    this.#retire();
+    this.#settle?.(result);
+  }
+
+  /** An idle child must not keep the host's process alive. It exits by itself when its stdin closes. */
+  #killAfter(delayMs: number, reference: "ref" | "unref"): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(this.#kill, delayMs).unref();
+    this.#child[reference]();
+    for (const pipe of this.#child.stdio ?? []) if (pipe instanceof Socket) pipe[reference]();
+  }
+
+  readonly #kill = (): void => {
+    this.#retire();
+    this.#child.kill("SIGKILL");
+  };
+
+  #retire(): void {
+    clearTimeout(this.#timer);
+    if (idle.get(this.#program) === this) idle.delete(this.#program);
+  }
+}
