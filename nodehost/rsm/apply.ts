@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - The sink gets results in log order, after `applied` covers them, and only for keys of this replica and incarnation.
- * - A machine may answer only the first entries of a batch; the remaining ones are given to it again.
+ * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are given to it again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure stays and nothing is applied.
  * - Results are checked on every replica, not only where a caller waits, so that a broken machine fails alike
  * everywhere.
@@ -218,6 +218,9 @@ export class Applier {
 
   #update(deadline: TimeMs): Promise<void> | undefined {
     const { kind, machine } = this.#options.machine;
+    const partial = machine.partialUpdate;
+    if (partial !== undefined && partial.replaces === (kind === "memory" ? machine.updateBatch : machine.update))
+      return this.#updateBatch(partial.apply, this.#takeBatch(deadline), true);
     if (kind !== "memory") return this.#updateBatch((entries) => machine.update(entries), this.#takeBatch(deadline));
     if (machine.updateBatch === undefined) return this.#updateOne(machine);
     const update: BatchUpdate = (entries) => machine.updateBatch?.(entries) ?? [];
@@ -232,18 +235,18 @@ export class Applier {
     return undefined;
   }
 
-  #updateBatch(update: BatchUpdate, entries: readonly Entry[]): Promise<void> | undefined {
+  #updateBatch(update: BatchUpdate, entries: readonly Entry[], isPartial = false): Promise<void> | undefined {
     const { now } = this.#options;
     const first = firstIndexOf(entries);
     const started = now();
     const answer = this.disk === undefined ? this.#guard(first, () => update(entries)) : attempt(() => update(entries));
     if (isThenable(answer)) {
       this.#batchEnd = entries.at(-1)?.index ?? first;
-      return this.#later(first, answer, (results) => this.#finish(entries, results));
+      return this.#later(first, answer, (results) => this.#finish(entries, results, isPartial));
     }
     const cost = (now() - started) / entries.length;
     this.#entryCostMs += (cost - this.#entryCostMs) * COST_WEIGHT;
-    this.#finish(entries, answer);
+    this.#finish(entries, answer, isPartial);
     return undefined;
   }
 
@@ -280,9 +283,10 @@ export class Applier {
         finish(value);
       },
       async (error: unknown) => {
-        const isFull = this.disk !== undefined && (await saysNoRoom(error));
+        const cause = error instanceof EntryFailure ? error.reason : error;
+        const isFull = this.disk !== undefined && (await saysNoRoom(cause));
         this.#updating = undefined;
-        if (this.haltsFor(error)) return;
+        if (this.haltsFor(cause)) return;
         this.lacksRoom = isFull;
         if (isFull) this.#options.noRoom?.();
         const lost = isFull ? new MachineLost() : error;
@@ -294,8 +298,8 @@ export class Applier {
     );
   }
 
-  #finish(entries: readonly Entry[], results: readonly Result[]): void {
-    const problem = resultsProblem(results, entries.length);
+  #finish(entries: readonly Entry[], results: readonly Result[], isPartial = false): void {
+    const problem = resultsProblem(results, isPartial && results.length > 0 ? results.length : entries.length);
     if (problem !== undefined) throw this.fail(firstIndexOf(entries), problem);
     if (this.#stopped) return;
     if (results.length < entries.length) this.#queue.putBack(entries.slice(results.length));

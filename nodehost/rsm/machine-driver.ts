@@ -6,12 +6,9 @@ import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { stackOf } from "../../shared/text/thrown.js";
-import { FirstResults } from "./results.js";
 import { externalFileName, FileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
 import type { Machine } from "./types.js";
-
-type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 
 export const NEVER: AbortSignal = new AbortController().signal;
 
@@ -150,18 +147,11 @@ export class Driven {
 
   async #update(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const { kind, machine } = this.machine;
-    if (kind !== "memory") return this.#whole(entries, (some) => machine.update(some));
-    if (machine.updateBatch !== undefined) return this.#whole(entries, (some) => machine.updateBatch?.(some) ?? []);
+    if (kind !== "memory") return this.#watched(() => machine.update(entries));
+    if (machine.updateBatch !== undefined) return this.#watched(() => machine.updateBatch?.(entries) ?? []);
     const results: Result[] = [];
     for (const entry of entries) results.push(await this.#watched(() => machine.update(entry)));
     return results;
-  }
-
-  /** A machine may answer the first entries only; the remaining ones are given to it again. */
-  async #whole(entries: readonly SmEntry[], update: BatchUpdate): Promise<readonly Result[]> {
-    const results = await this.#watched(() => update(entries));
-    if (!(results instanceof FirstResults) || results.length >= entries.length) return results;
-    return [...results, ...(await this.#whole(entries.slice(results.length), update))];
   }
 
   /** Detects use of clock and randomness in the synchronous part of an update. */

@@ -6,9 +6,6 @@ import { isBytes, isError } from "../../shared/kinds.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
 
-/** Results of the first entries of a batch only, at least one. The remaining entries are given to the machine again. */
-export class FirstResults extends Array<Result> {}
-
 /** The error of a machine at an entry that is not the first of its batch. */
 export class EntryFailure extends Error {
   readonly index: Index;
@@ -23,8 +20,7 @@ export class EntryFailure extends Error {
 
 /** Describes what is wrong with the results for a batch of `count` entries; undefined if they are valid. */
 export function resultsProblem(results: unknown, count: number): string | undefined {
-  const few = results instanceof FirstResults && results.length > 0 && results.length < count;
-  if (Array.isArray(results) && (results.length === count || few) && results.every(isResult)) return undefined;
+  if (Array.isArray(results) && results.length === count && results.every(isResult)) return undefined;
   return `the machine must answer ${count} results { value: integer, data?: bytes }`;
 }
 

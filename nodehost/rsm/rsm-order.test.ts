@@ -15,7 +15,7 @@ import {
   rig,
   settle,
 } from "../../test/kit/rsm/rsm-kit.js";
-import { FirstResults } from "./results.js";
+import type { SmEntry } from "./state-machine.js";
 import { MachineFailure, MachineLost } from "./types.js";
 
 test("memory: entry by entry within the budget", () => {
@@ -58,15 +58,12 @@ test("concurrent: batches shrink to the time budget", () => {
   assert.ok(last >= 1 && last <= 5, `the last batch had ${last} entries, 0.5 ms each, with 2 ms to spend`);
 });
 
-test("a machine may return results for the first entries and gets the others again; none is an error", async () => {
+test("a partial update may return results for the first entries and gets the others again; none is an error", async () => {
   const { rsm, machine, sink } = concurrentRig();
   const update = machine.update.bind(machine);
   let most = 3;
-  machine.update = async (entries) => {
-    const first = new FirstResults();
-    first.push(...(await update(entries.slice(0, most))));
-    return first;
-  };
+  const apply = async (entries: readonly SmEntry[]) => update(entries.slice(0, most));
+  Object.assign(machine, { partialUpdate: { replaces: machine.update, apply } });
   rsm.enqueue([block(1, [{ cmd: "a" }, { cmd: "b" }, { cmd: "c" }, { cmd: "d" }, { noop: true }, { cmd: "e" }])]);
   await rsm.run(1000);
   assert.deepEqual([rsm.applied, rsm.backlog, sink.results.length], [3, 3, 3]);
@@ -74,6 +71,19 @@ test("a machine may return results for the first entries and gets the others aga
   assert.deepEqual([rsm.applied, rsm.lookup("all")], [6, "a b c d e"]);
   most = 0;
   rsm.enqueue(commands(7, 8));
+  await assert.rejects(drain(rsm), /must answer 2 results/);
+});
+
+test("an application that wraps update gets each entry once, and the partial update is not used", async () => {
+  const { rsm, machine, sink } = concurrentRig();
+  const update = machine.update.bind(machine);
+  Object.assign(machine, { partialUpdate: { replaces: machine.update, apply: () => assert.fail("bypassed") } });
+  machine.update = async (entries) => (await update(entries)).map(() => ({ value: 7 }));
+  rsm.enqueue([block(1, [{ cmd: "a" }, { cmd: "b" }])]);
+  await drain(rsm);
+  assert.deepEqual([rsm.lookup("all"), sink.results.map(({ value }) => value)], ["a b", [7, 7]]);
+  machine.update = (entries) => update(entries.slice(0, 1));
+  rsm.enqueue(commands(3, 4));
   await assert.rejects(drain(rsm), /must answer 2 results/);
 });
 

@@ -95,6 +95,8 @@ export interface StateMachine {
    * with one transaction per call. If it exists, `update` is not called. Batch boundaries may differ between replicas.
    */
   updateBatch?(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
+  /** @internal */
+  readonly partialUpdate?: PartialUpdate;
   /**
    * Answers a query of `syncRead`, `readLocalNode` or `staleRead`. Must not change state. The application chooses the
    * types of query and answer (through gRPC: bytes). Errors are thrown to the caller.
@@ -133,6 +135,8 @@ export interface ConcurrentStateMachine {
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
   /** The bytes of a snapshot that it restores in about a millisecond. Default: it gets whole blocks. @internal */
   readonly pieceBytes?: number;
+  /** @internal */
+  readonly partialUpdate?: PartialUpdate;
   /** Last call, once: releases all resources. */
   close(): void | Promise<void>;
   /** As in StateMachine. */
@@ -182,6 +186,8 @@ export interface OnDiskStateMachine {
   readonly lost?: Promise<void>;
   /** As in ConcurrentStateMachine. @internal */
   readonly pieceBytes?: number;
+  /** @internal */
+  readonly partialUpdate?: PartialUpdate;
   /** Called before `open`, for Drumline's own machines. @internal */
   useHostEnv?(env: DiskHostEnv): void;
   /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */
@@ -197,6 +203,18 @@ export interface OnDiskStateMachine {
    * that meets damage, and throws the returned error instead. @internal
    */
   reportDamageTo?(report: (error: OpError) => OpError): void;
+}
+
+/**
+ * Lets one of Drumline's own state machines end a batch early, to bound its memory or its time. The public update method
+ * must never do that: an application may wrap it, and would then make up results for entries that were not applied.
+ * @internal
+ */
+export interface PartialUpdate {
+  /** The original `update` or `updateBatch`. If the state machine has another one, the host calls that instead of `apply`. */
+  readonly replaces: unknown;
+  /** Applies at least the first entry, and returns one result per applied entry. The host passes the rest again. */
+  readonly apply: (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 }
 
 /** What a host gives Drumline's own machines on disk. Such a host also checks their data after a crash. @internal */

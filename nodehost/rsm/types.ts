@@ -253,5 +253,3 @@ export interface SnapshotStore {
   removeOrphans(recorded: ReadonlyMap<string, SnapshotMeta>): Promise<void>;
   removeAll(shardId: ShardId, replicaId: ReplicaId): Promise<void>;
 }
-
-export { FirstResults } from "./results.js";

@@ -8,8 +8,8 @@ import { LIMITS } from "../../shared/limits.js";
 import {
   type ConcurrentStateMachine,
   EntryFailure,
-  FirstResults,
   type Machine,
+  MachineLost,
   type MachinePlace,
   type OnDiskStateMachine,
   type Result,
@@ -22,7 +22,7 @@ import {
 } from "../rsm/index.js";
 import { HostStream } from "./host-stream.js";
 import { type Answer, compact } from "./protocol.js";
-import { packEntries, unpackResults } from "./records.js";
+import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import type { MachineThread, MachineThreads } from "./threads.js";
 
 export interface RemoteReplica {
@@ -82,7 +82,7 @@ export class RemoteMachine {
     return {
       ...this.#common(),
       update: async (entry) => defined((await this.#update([entry]))[0], "a result"),
-      updateBatch: (entries) => this.#update(entries),
+      updateBatch: this.#update,
       saveSnapshot: (sink, signal, files) => this.#save(NOTHING_PREPARED, { sink, files }, signal),
     };
   }
@@ -104,6 +104,10 @@ export class RemoteMachine {
     const getHash = async (): Promise<string> => String((await this.#ask("hash")).value);
     return {
       lost: this.lost,
+      partialUpdate: {
+        replaces: this.#update,
+        apply: (entries: readonly SmEntry[]) => this.#updateSome(entries),
+      },
       lookup: (query: unknown) => this.#lookup(query),
       recoverFromSnapshot: (source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[] = []) =>
         this.#recover(source, signal, files),
@@ -114,7 +118,7 @@ export class RemoteMachine {
 
   #preparing() {
     return {
-      update: (entries: readonly SmEntry[]) => this.#update(entries),
+      update: this.#update,
       prepareSnapshot: () => this.#prepare(),
       saveSnapshot: async (prepared: unknown, sink: SnapshotSink, signal: AbortSignal, files?: SnapshotFiles) => {
         if (!(prepared instanceof Prepared)) throw new TypeError("this was not prepared by prepareSnapshot");
@@ -140,18 +144,30 @@ export class RemoteMachine {
     }
   }
 
-  /** Copies the commands before it returns, because they are views that are valid during the call only. */
-  async #update(entries: readonly SmEntry[]): Promise<readonly Result[]> {
+  readonly #update = async (entries: readonly SmEntry[]): Promise<readonly Result[]> => {
+    // The commands are valid during the call only, but the later requests need them too.
+    const copies = unpackEntries(packEntries(entries));
+    const results: Result[] = [];
+    try {
+      while (results.length < copies.length) results.push(...(await this.#updateSome(copies.slice(results.length))));
+      return results;
+    } catch (error) {
+      if (results.length === 0 || error instanceof EntryFailure || error instanceof MachineLost) throw error;
+      throw new EntryFailure(defined(copies[results.length], "the entry that failed").index, error);
+    }
+  };
+
+  /**
+   * The thread answers after `workerAnswerMs`, or before an entry that fails. This copies the commands before it returns,
+   * because they are views that are valid during the call only.
+   */
+  async #updateSome(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const request = { machine: this.#machine, to: "update", bytes: packEntries(entries) } as const;
     const { bytes } = await this.#thread.call(request).catch((error: unknown) => {
       const entry = entries[this.#thread.appliedAtEnd(this.#machine)];
       throw entry === undefined || entry === entries[0] ? error : new EntryFailure(entry.index, error);
     });
-    const results = unpackResults(defined(bytes, "packed results"));
-    if (results.length === entries.length) return results;
-    const first = new FirstResults();
-    first.push(...results);
-    return first;
+    return unpackResults(defined(bytes, "packed results"));
   }
 
   /** Requests are served in order, so the thread prepares the state before it applies later updates. */

@@ -122,3 +122,16 @@ test("an uncaught error ends the thread; if no call was open, all machines have 
     await machine.close();
   }
 });
+
+test("updateBatch returns one result per entry, although the thread answers a slow batch in parts", async (t) => {
+  const machine = await make(threadsOf(1));
+  t.after(() => machine.close());
+  const indexes = Array.from({ length: LIMITS.workerAnswerMs }, (_, n) => n + 1);
+  const results = await machine.updateBatch?.(indexes.map((index) => ({ index, cmd: COMMAND.encode("spin") })));
+  assert.deepEqual(
+    results?.map(({ value }) => value),
+    indexes,
+  );
+  const failing = ["a", "boom", "b"].map((text, n) => ({ index: 1_000 + n, cmd: COMMAND.encode(text) }));
+  await assert.rejects(async () => machine.updateBatch?.(failing), { index: 1_001, message: "RangeError: boom" });
+});

@@ -6,6 +6,7 @@ import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { open } from "lmdb";
+import { silentLogger } from "../../../shared/env/env.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import type { Result } from "../../rsm/index.js";
@@ -369,4 +370,19 @@ test("a directory of a later version, or with a damaged row, is refused", async 
     await db.close();
     await assert.rejects(new KvDisk(directory).open(), error);
   }
+});
+
+test("update applies a batch that exceeds the memory budget; only the host's partial update stops early", async (t) => {
+  const machine = new KvDisk(await tempDir());
+  machine.useHostEnv({ logger: silentLogger, now: () => 0 });
+  await machine.open();
+  t.after(() => machine.close());
+  const entries = Array.from({ length: 400 }, (_, n) => ({ index: n + 1, cmd: put(`${n}`, "v".repeat(5_000)) }));
+  const has = (n: number) => decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: kvBytes(`${n}`) }))).found;
+  assert.equal((await machine.update(entries.slice(0, 200))).length, 200);
+  assert.ok(has(199));
+  const { length } = await machine.partialUpdate.apply(entries.slice(200));
+  assert.ok(length < 200, `${length} results`);
+  assert.deepEqual([has(199 + length), has(200 + length)], [true, false]);
+  assert.equal(machine.partialUpdate.replaces, machine.update);
 });

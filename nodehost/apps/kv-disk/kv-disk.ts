@@ -12,8 +12,7 @@ import { asBytes } from "../../../shared/input/input-bytes.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
 import { CHECK_DATA, ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
-import type { DiskHostEnv } from "../../rsm/state-machine.js";
-import { FirstResults } from "../../rsm/types.js";
+import type { DiskHostEnv, PartialUpdate } from "../../rsm/state-machine.js";
 import type { KvOptions } from "../kv/kv.js";
 import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
 import { answerKvQuery, applyKvCommand, kvCharacters } from "../kv/kv-commands.js";
@@ -35,6 +34,8 @@ export function kvDiskApp(options: KvOptions = {}): App {
 export class KvDisk implements OnDiskStateMachine {
   /** @internal */
   readonly pieceBytes = FEED_BYTES;
+  /** @internal */
+  readonly partialUpdate: PartialUpdate = { replaces: ORIGINAL_UPDATE, apply: (entries) => this.#apply(entries, true) };
   readonly #directory: string;
   readonly #options: KvOptions;
   #env: DiskHostEnv | undefined;
@@ -59,14 +60,16 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
+    return this.#apply(entries, false);
+  }
+
+  #apply(entries: readonly SmEntry[], stopsWhenFull: boolean): readonly Result[] | Promise<readonly Result[]> {
     const table = this.#opened;
-    // Only a host gives the entries again that are left over.
-    const mayStop = this.#env !== undefined;
-    const results: Result[] = mayStop ? new FirstResults() : [];
+    const results: Result[] = [];
     for (const { cmd } of entries) {
       this.#replayBytes += cmd.length;
       results.push(applyKvCommand(table, cmd, KV_DISK_KEY_BYTES_MAX));
-      if (mayStop && table.isFull) break;
+      if (stopsWhenFull && table.isFull) break;
     }
     const pending = table.applied(entries[results.length - 1]?.index ?? table.index);
     return pending === undefined ? results : pending.then(() => results);
@@ -177,6 +180,9 @@ export class KvDisk implements OnDiskStateMachine {
     return this.#table;
   }
 }
+
+/** Taken when the module loads, because an application may also patch the prototype. */
+const ORIGINAL_UPDATE = KvDisk.prototype.update;
 
 /** Decoded pairs that are not written yet, with copies of their values. */
 class WaitingPairs {

@@ -293,8 +293,18 @@ test("among many shards, a replay is committed in small transactions", async (t)
   await disk.open(NEVER);
   const write = t.mock.method(DiskStore.prototype, "write");
   const results: unknown[] = [];
-  while (results.length < log.length) results.push(...(await disk.update(log.slice(results.length))));
+  while (results.length < log.length) results.push(...(await disk.partialUpdate.apply(log.slice(results.length))));
   assert.ok(write.mock.callCount() >= 6, `${write.mock.callCount()} commits`);
   assert.deepEqual(results, memory.update(log));
   assert.deepEqual(await contentOf(disk), await contentOf(memory));
+});
+
+test("update applies its whole batch, even beyond the shard's share of memory", async (t) => {
+  const [log, changes] = [await logOf(t, 60), new ChangeBudget()];
+  for (let others = 0; others < 100; others++) changes.open();
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  t.after(() => disk.close());
+  disk.useHostEnv({ logger: silentLogger, now: () => 0, changes });
+  await disk.open(NEVER);
+  assert.deepEqual(await disk.update(log), new ObjectMachine(1, new Map()).update(log));
 });

@@ -15,12 +15,12 @@ import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type {
   DiskHostEnv,
   OnDiskStateMachine,
+  PartialUpdate,
   Result,
   SmEntry,
   SnapshotSink,
   SnapshotSource,
 } from "../../rsm/state-machine.js";
-import { FirstResults } from "../../rsm/types.js";
 import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
@@ -51,6 +51,7 @@ interface Opened {
 }
 
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
+  readonly partialUpdate: PartialUpdate = { replaces: this.update, apply: (entries) => this.#apply(entries, true) };
   readonly #options: DiskOptions;
   #env: DiskHostEnv | undefined;
   #account = new ChangeBudget().open();
@@ -130,8 +131,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
+    return this.#apply(entries, false);
+  }
+
+  #apply(entries: readonly SmEntry[], stopsWhenFull: boolean): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
-    const results = this.#change(() => this.#applySome(entries, disk));
+    const results = this.#change(() => (stopsWhenFull ? this.#applySome(entries, disk) : this.applyAll(entries)));
     // `sync` writes again, and gets the error there.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
     const fullness = this.#fullness(disk);
@@ -148,8 +153,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   /** A replay brings thousands of changes at once. A host gives the entries again that this leaves over. */
   #applySome(entries: readonly SmEntry[], disk: DiskStore): readonly Result[] {
-    if (entries.length === 1 || this.#env === undefined) return this.applyAll(entries);
-    const results = new FirstResults();
+    if (entries.length === 1) return this.applyAll(entries);
+    const results: Result[] = [];
     const limit = this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits;
     for (const entry of entries) {
       results.push(...this.applyAll([entry]));
