@@ -1,6 +1,7 @@
 /** The types of the change feed: what its readers get, and what a client and a shard exchange for it. */
 import type { CollectionDefinition } from "./collection.js";
 import type { ObjectDefinition } from "./define.js";
+import type { BacklogAnswer, BacklogRequest } from "./feed-backlog.js";
 import type { RowKey } from "./order.js";
 
 /** Where `changes` begins, what it delivers, and when it ends. */
@@ -79,7 +80,7 @@ export interface ChangeLogStatus {
 }
 
 /** Asks a shard for its next changes. */
-export interface ChangesRequest {
+export interface ChangesRequest extends BacklogRequest {
   /** From the last page of this shard, or of its ancestor. Without it the page is empty, and leads to the listing. */
   readonly position: Uint8Array | undefined;
   /** The slots of the shard. The log of a child also has the items of its sibling. */
@@ -90,7 +91,7 @@ export interface ChangesRequest {
   readonly asRecords: boolean;
 }
 
-export interface ChangesPage<Change> {
+export interface ChangesPage<Change> extends BacklogAnswer {
   readonly changes: readonly Change[];
   readonly position: Uint8Array;
   /** With this page the reader has the shard exactly as it was when the page was read. */

@@ -1,0 +1,120 @@
+/**
+ * What a client and a shard exchange while a reader of the change feed is more than one page behind
+ * (docs/internals/change-log.md#catching-up). Hosts of 0.7 ignore these fields, and answer with an ordinary page.
+ */
+import { invalid } from "../input/arguments.js";
+
+/** A page is full at this size. A reader that cannot catch up with such pages may ask for a multiple of it. */
+export const FEED_PAGE_BYTES = 512 * 1024;
+export const FEED_PAGE_SCALE_MAX = 6;
+
+/** An item of the change log whose values the reader still needs. Only hosts interpret `kind`, `name` and `keys`. */
+export interface PendingItem {
+  /** Reading the log from this offset yields the item first. */
+  readonly offset: number;
+  readonly kind: number;
+  readonly type: string;
+  readonly key: string;
+  readonly name: string;
+  readonly keys: readonly string[];
+  /** The last delivered row or timer, if a page ended within the item. */
+  readonly afterKey?: string | undefined;
+}
+
+/** The next items of a reader's backlog. The items of each object are in log order. */
+export interface BacklogPart {
+  readonly items: readonly PendingItem[];
+  /** The lowest offset of the items that are not in this part, or `end` if there are none. */
+  readonly restOffset: number;
+  /** The backlog covers the log up to this offset. */
+  readonly end: number;
+}
+
+export interface BacklogRequest {
+  /** Asks for the items from this offset on, without their values. */
+  readonly scanFrom?: number | undefined;
+  /** Asks for the values of these items, instead of those at the position. */
+  readonly backlog?: BacklogPart | undefined;
+  /** Multiplies FEED_PAGE_BYTES. Default: 1. */
+  readonly scale?: number | undefined;
+}
+
+export interface LogRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface BacklogAnswer {
+  /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
+  readonly unread?: LogRange;
+  /** Answers `scanFrom` with the items up to the offset `end`. */
+  readonly scanned?: { readonly items: readonly PendingItem[]; readonly end: number };
+  /** Set if the backlog has items left: how many of the part are complete, and where the next one continues. */
+  readonly delivered?: { readonly count: number; readonly afterKey: string | undefined };
+}
+
+/** Approximate heap size of an item and its map entry, without their strings. */
+const ENTRY_BYTES = 200;
+
+/**
+ * Removes repetitions from items that are added in log order. It keeps the last mention of each state, row or timer,
+ * because an item in between may clear what an earlier mention has delivered.
+ */
+export class LatestItems {
+  /** Estimated heap size. */
+  bytes = 0;
+  readonly #latest = new Map<string, PendingItem>();
+
+  /** The number of distinct states, rows and timers. */
+  get size(): number {
+    return this.#latest.size;
+  }
+
+  add(item: PendingItem): void {
+    const prefix = prefixOf(item);
+    for (const id of item.keys.length === 0 ? [prefix] : item.keys.map((key) => `${prefix} ${key}`)) {
+      if (!this.#latest.has(id)) this.bytes += ENTRY_BYTES + 2 * id.length;
+      this.#latest.set(id, item);
+    }
+  }
+
+  inLogOrder(): PendingItem[] {
+    const items = [...new Set(this.#latest.values())].sort((a, b) => a.offset - b.offset);
+    return items.map((item) => {
+      if (item.keys.length <= 1) return item;
+      const prefix = prefixOf(item);
+      return { ...item, keys: item.keys.filter((key) => this.#latest.get(`${prefix} ${key}`) === item) };
+    });
+  }
+}
+
+function prefixOf({ kind, type, key, name }: PendingItem): string {
+  return JSON.stringify([kind, type, key, name]);
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function parseBacklogRequest({
+  scanFrom,
+  backlog,
+  scale = 1,
+}: Readonly<Record<string, unknown>>): BacklogRequest {
+  if ((scanFrom === undefined || isCount(scanFrom)) && (backlog === undefined || isPart(backlog)) && isCount(scale)) {
+    return { scanFrom, backlog, scale: Math.max(1, Math.min(scale, FEED_PAGE_SCALE_MAX)) };
+  }
+  throw invalid("the backlog in a request for changes cannot be read");
+}
+
+function isPart(value: unknown): value is BacklogPart {
+  const { items, restOffset, end } = Object(value);
+  return isCount(restOffset) && isCount(end) && Array.isArray(items) && items.every(isItem);
+}
+
+function isItem(value: unknown): boolean {
+  const { offset, kind, type, key, name, keys, afterKey = "" } = Object(value);
+  if (!isCount(offset) || !isCount(kind) || !Array.isArray(keys)) return false;
+  return [type, key, name, afterKey, ...keys].every((text) => typeof text === "string");
+}
+
+function isCount(value: unknown): value is number {
+  return Number.isSafeInteger(value) && Number(value) >= 0;
+}
