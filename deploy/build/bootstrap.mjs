@@ -50,16 +50,10 @@ const OTHER_VERBS = [
   "lint",
   "fix",
   "test",
-  "test:more",
-  "test:scenarios",
-  "test:sim",
-  "test:volume",
+  "test:integration",
   "test:e2e",
   "test:long",
-  "test:root",
-  "test:node",
-  "test:package",
-  "test:manual",
+  "check",
   "coverage",
   "prepare",
 ];
@@ -81,7 +75,7 @@ async function main(verb, args) {
   await build(PROGRAMS[verb]?.scope);
   if (verb === "build") return 0;
   if (verb === "docs") return await generateDocs();
-  if (verb === "test" || verb.startsWith("test:")) {
+  if (verb === "test" || verb === "check" || verb.startsWith("test:")) {
     const { runTests } = await import("../../test/run/run.mjs");
     return await runTests(verb, args);
   }

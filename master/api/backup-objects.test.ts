@@ -1,4 +1,4 @@
-/** Tests backups of keyspaces through the calls of masters and hosts. keyspace-cut.test.ts checks the rule itself. */
+/** Tests backups of keyspaces through the calls of masters and hosts. keyspace-cut.integration.test.ts checks the rule itself. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";

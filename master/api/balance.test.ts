@@ -8,6 +8,7 @@ import { eventually } from "../../test/kit/wait.js";
 describe("balance", () => {
   it("a new host gets its share of replicas and leaders, and no write is lost", async (t) => {
     const d = await Deployment.open(t, 3);
+    d.enableBalancing();
     await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", count: 8 });
     await d.allHealthy();
     for (let shardId = 1; shardId <= 8; shardId++) await d.put(shardId, "key", `value ${shardId}`);

@@ -83,7 +83,7 @@ describe("recovery of lost quorums", () => {
     assert.ok(shards.every((s) => s.lineage === 1 && s.replicas?.length === 3));
 
     const old = await d.openHost(0);
-    // The old host returns after the repair. nodehost/tools/shrink.test.ts tests an earlier return.
+    // The old host returns after the repair. nodehost/tools/shrink.integration.test.ts tests an earlier return.
     const cleared = (): boolean => {
       const { clusterInfo, logInfo } = old.getNodeHostInfo();
       assert.ok(clusterInfo.every((c) => !c.isLeader));

@@ -8,7 +8,7 @@
  * When the client's certificate is replaced, later calls get a new connection, which presents the new certificate.
  *
  * This file uses members of grpc-js and of Node's sockets that have no public type. `package.json` pins the version of
- * grpc-js, and `grpc-client.test.ts` fails if they change.
+ * grpc-js, and `grpc-client.integration.test.ts` fails if they change.
  */
 import type { ClientHttp2Session } from "node:http2";
 import { connect, type NetConnectOpts, type Socket } from "node:net";

@@ -5,7 +5,7 @@
  * phrases. Answers of commands, errors of tasks, faults of replicas and operations of masters are stored or reported as
  * text alone, so they are read here.
  *
- * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.test.ts tries
+ * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.long.test.ts tries
  * them on the released builds. Other code reads `OpError.reason`, and all other messages may be reworded.
  */
 import type { ErrorFields } from "../errors.js";

@@ -1,4 +1,4 @@
-/** Like programs.test.ts, for the programs that start processes or wait. */
+/** Like in-process-programs.long.test.ts, for the programs that start processes or wait. */
 import { testPrograms } from "./run-program.js";
 
 testPrograms("long");

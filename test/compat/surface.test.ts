@@ -57,7 +57,7 @@ const MORE_PARTS =
 
 /**
  * Options of `find` and `follow` have a type parameter whose default is the type of 0.3, and index functions may also
- * return a Date. The comparison does not resolve type parameters; typed-options.test.ts compiles the old uses.
+ * return a Date. The comparison does not resolve type parameters; typed-options.long.test.ts compiles the old uses.
  */
 const WIDER_BY_PARAMETER = [
   /^(FindOptions\.(after\.value|equals|from|prefix|to)|FollowOptions\.after): .* is removed$/,
@@ -78,7 +78,7 @@ const MIGRATE_STEPS = [
   /^defineObject\(definition\): Omit<Hooks<.*\{ migrate\?\(state: any, from: number, .* is removed$/,
 ];
 
-/** A sentence stands where `never` stood. It accepts no promise either, which test/api/examples.test.ts shows. */
+/** A sentence stands where `never` stood. It accepts no promise either, which test/api/examples.long.test.ts shows. */
 const ASYNC_REASON = /^(Answering|Synchronous): is .*"a command or query must not be async: .*, was .*\? never : /;
 
 /** The result has more members. The comparison does not see that an intersection fits each of its parts. */

@@ -6,7 +6,7 @@ import { HANG_MS } from "../kit/wait.js";
 import { Differential } from "./differential.js";
 import { oldSubject } from "./old-subject.js";
 
-/** The number of programs that drafts.test.ts runs at least. */
+/** The number of programs that drafts.smoke.test.ts runs at least. */
 const PROGRAMS = 3_000;
 const HUGE = "not run, because it would end this process";
 

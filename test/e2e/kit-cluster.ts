@@ -18,10 +18,17 @@ export interface ClusterPlan {
   readonly downAfterMs: number;
   /** Address of a running NATS server; by default the embedded broker is started. */
   readonly nats?: string;
+  /** Default false, because a leader or replica that moves by itself would race with the test. */
+  readonly balances?: boolean;
 }
 
 const MASTERS = 3;
 const VOTERS = 3;
+
+/** A daily window that next opens in about twelve hours. */
+function closedBalanceWindow(): string[] {
+  return ["--balance-window", `0 ${(new Date().getHours() + 12) % 24} * * *`];
+}
 
 export class LoadedCluster implements Checked {
   readonly cluster: LocalCluster;
@@ -45,7 +52,8 @@ export class LoadedCluster implements Checked {
     const directory = join(await tempDir(), "deployment");
     mkdirSync(directory);
     const nats = plan.nats === undefined ? {} : { nats: plan.nats };
-    const cluster = new LocalCluster({ directory, downAfterMs: plan.downAfterMs, program: MAIN, ...nats });
+    const masterFlags = plan.balances === true ? [] : closedBalanceWindow();
+    const cluster = new LocalCluster({ directory, downAfterMs: plan.downAfterMs, program: MAIN, masterFlags, ...nats });
     const loaded = new LoadedCluster(cluster, plan);
     t.after(() => loaded.#close());
     await cluster.startBroker();

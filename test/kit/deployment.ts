@@ -52,6 +52,7 @@ export class Deployment {
   spares: readonly string[] = [];
   /** Gives each master a `backupDir` of its own, such as m1-backups. */
   hasBackupDirs = false;
+  #balanceUntilMs = 0;
 
   constructor(dir: string, members: readonly MasterMember[]) {
     this.#dir = dir;
@@ -123,12 +124,19 @@ export class Deployment {
     const { spares } = this;
     const base = { spares, env: this.#env, bus, deploymentId: DEPLOYMENT, raftAddress, known, dataDir, ...options };
     const master = await Master.open({ ...base, timing: TIMING, rttMs: RTT_MS });
+    master.setBalanceWindow(this.#balanceUntilMs);
     const address = portAbove(raftAddress, 1);
     const backupDir = this.hasBackupDirs ? `${dataDir}-backups` : undefined;
     const service = { env: this.#env, master, address, backupDir };
     const api = await startAdminService({ ...service, version: "test", settings: SETTINGS });
     this.masters.set(master.replicaId, { master, api });
     return master;
+  }
+
+  /** Balancing and automatic splits are off by default, because they would race with a test's own moves and calls. */
+  enableBalancing(): void {
+    this.#balanceUntilMs = Number.POSITIVE_INFINITY;
+    for (const { master } of this.masters.values()) master.setBalanceWindow(this.#balanceUntilMs);
   }
 
   /** Path of a directory of this deployment. */

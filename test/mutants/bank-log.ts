@@ -301,7 +301,7 @@ export const LOG: readonly Mutant[] = [
     find: "      await copy.sync();\n",
     replace: "",
     invariant: "a snapshot is recorded before its external files are durable (P30)",
-    tests: ["nodehost/rsm/snapshot-crash.test.ts"],
+    tests: ["nodehost/rsm/snapshot-crash.integration.test.ts"],
     unseen: "no machine of the simulator adds files to its snapshots",
   },
 ];

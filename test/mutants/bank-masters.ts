@@ -128,7 +128,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const OBSERVE_PART = 0.5;",
     replace: "const OBSERVE_PART = 1.5;",
     invariant: "half of the hosts are silent, and repairs continue",
-    tests: ["master/plan/named.test.ts"],
+    tests: ["master/plan/named.integration.test.ts"],
   },
   {
     id: "spare-votes-beside-dead-master",
@@ -136,7 +136,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "voters.size % 2 === 1 && joining",
     replace: "voters.size % 2 === 0 && joining",
     invariant: "a spare gets its vote before the dead master is removed: its failure ends the masters",
-    tests: ["master/loop/members/spare-masters.test.ts"],
+    tests: ["master/loop/members/spare-masters.integration.test.ts"],
   },
   {
     id: "master-replaced-while-paused",
@@ -160,7 +160,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "(reachable ? featureLevel : 0)",
     replace: "(reachable ? featureLevel : Number.POSITIVE_INFINITY)",
     invariant: "commands that a silent master may not know are proposed: it refuses them, and copies of shard 0 differ",
-    tests: ["master/loop/members/feature-level.test.ts"],
+    tests: ["master/loop/members/feature-level.integration.test.ts"],
   },
   {
     id: "newer-level-applied",
@@ -176,7 +176,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const isUnfit = restoring || ",
     replace: "const isUnfit = ",
     invariant: "a replica that serves is replaced by one that cannot serve yet",
-    tests: ["master/plan/gentle-repair.test.ts"],
+    tests: ["master/plan/gentle-repair.integration.test.ts"],
   },
   {
     id: "scrub-without-majority",
@@ -385,7 +385,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "  if (some.length < 2) return false;",
     replace: "  if (some.length >= 0) return false;",
     invariant: "replicas move while every host crashes alike",
-    tests: ["master/plan/lasting.test.ts"],
+    tests: ["master/plan/lasting.integration.test.ts"],
   },
   {
     id: "crashes-spread",
@@ -393,7 +393,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "return crashed.size > 1 ?",
     replace: "return crashed.size > 100 ?",
     invariant: "a shard takes its crashes to one host after the other",
-    tests: ["master/plan/lasting.test.ts"],
+    tests: ["master/plan/lasting.integration.test.ts"],
   },
   {
     id: "outage-never-ends",
@@ -401,6 +401,6 @@ export const MASTERS: readonly Mutant[] = [
     find: " && nowMs - this.#largeAtMs < downMs)",
     replace: " && downMs > 0)",
     invariant: "one dead host keeps a large outage open (V11)",
-    tests: ["master/plan/lasting.test.ts"],
+    tests: ["master/plan/lasting.integration.test.ts"],
   },
 ];

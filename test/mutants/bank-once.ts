@@ -171,7 +171,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (!canRetryOnAnotherHost(error)) throw",
     replace: "if (!error.retryable) throw",
     invariant: "a forwarded write with an unknown outcome is proposed again through the next host (P38)",
-    tests: ["nodehost/grpc/forwarder.test.ts"],
+    tests: ["nodehost/grpc/forwarder.integration.test.ts"],
     unseen: "simulated hosts serve no gRPC",
   },
   {
@@ -180,7 +180,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "    this.#proposed.push(groups);\n",
     replace: '    this.#applied(groups, { code: "completed", result: { value: 0 }, index: 0 });\n',
     invariant: "a command is answered before its outcome is committed",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-refusal-from-uncommitted",
@@ -189,7 +189,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     replace:
       "(calls = pushed(calls, pending)) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
     invariant: "a refusal leaves although the state that it rests on may be lost",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-call-not-looked-up",
@@ -197,7 +197,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (known !== undefined) return known;",
     replace: "",
     invariant: "a repeated call runs again instead of getting its first answer",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-call-applied-twice",
@@ -245,7 +245,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;",
     replace: "",
     invariant: "an alarm that two leaders ran counts twice",
-    tests: ["nodehost/objects/admin/transfers.test.ts", "nodehost/objects/state/machine.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts", "nodehost/objects/state/machine.test.ts"],
   },
   {
     id: "object-message-twice",
@@ -253,7 +253,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;",
     replace: "",
     invariant: "a delivery that is repeated runs its messages again",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-message-lost",
@@ -261,7 +261,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "entry), OWN_REQUEST);",
     replace: "entry), OWN_REQUEST).catch(() => {});",
     invariant: "a message leaves the outbox although its delivery failed",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-outbox-not-taken-over",
@@ -269,7 +269,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "= [...machine.outbox.all.values()];",
     replace: "= [];",
     invariant: "a new leader does not deliver the messages of the old one",
-    tests: ["nodehost/objects/admin/transfers.test.ts"],
+    tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
   {
     id: "object-unbound-call-after-level",
@@ -296,7 +296,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     replace: 'typeof value === "object" && part?.original === original',
     invariant: "an object that takes the place of undefined is acknowledged and not stored",
     quick: true,
-    tests: ["test/drafts/drafts.test.ts"],
+    tests: ["test/drafts/drafts.smoke.test.ts"],
   },
   {
     id: "backup-ignores-broken-hold",
@@ -304,6 +304,6 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "([, lasted]) => !lasted",
     replace: "([, lasted]) => lasted === undefined",
     invariant: "a backup succeeds although a shard took messages before all were pinned",
-    tests: ["master/loop/backup/keyspace-cut.test.ts"],
+    tests: ["master/loop/backup/keyspace-cut.integration.test.ts"],
   },
 ];

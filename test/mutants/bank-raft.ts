@@ -467,7 +467,7 @@ export const RAFT: readonly Mutant[] = [
     find: "if (roleOf(s.membership, s.id) === undefined) {",
     replace: "if (s.voterIds.length === 0) {",
     invariant: "a new member that restarts before it applied a forced membership is reported as superseded",
-    tests: ["nodehost/raft/membership.test.ts", "nodehost/tools/shrink.test.ts"],
+    tests: ["nodehost/raft/membership.test.ts", "nodehost/tools/shrink.integration.test.ts"],
   },
   {
     id: "peer-sequence-not-compared",

@@ -5,7 +5,7 @@ const ON_HOSTS = {
   unseen: "no simulated type has rights in its state",
   tests: ["nodehost/objects/calls/rights.test.ts"],
 };
-const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.test.ts"] };
+const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/web/gateway/rights.integration.test.ts"] };
 
 export const RIGHTS: readonly Mutant[] = [
   {

@@ -28,7 +28,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "child-lacks-message-numbers",
-    tests: ["nodehost/objects/admin/split.test.ts"],
+    tests: ["nodehost/objects/admin/split.integration.test.ts"],
     file: CHILD,
     find: CHILD_HEAD,
     replace: `${CHILD_HEAD} received: new Map(),`,

@@ -1,6 +1,6 @@
 /**
  * Tests of the packed package that need the npm registry: a real installation into an empty folder, and checks by
- * publint and Are The Types Wrong. Run with `npm run test:package`.
+ * publint and Are The Types Wrong. Run with `npm run test:long -- checks.registry`.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";

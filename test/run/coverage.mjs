@@ -22,7 +22,7 @@ const EXCLUDED = ["**/*.test.ts", "**/test-*.ts", "**/suite*.ts"];
 
 /** The unit tests of the folders, without those that run the same branches thousands of times. */
 function testFiles() {
-  const slow = /(worlds|snapshot-crash)\.test\.ts$/;
+  const slow = /(worlds|snapshot-crash)\.integration\.test\.ts$/;
   return listFiles(["nodehost/raft", "nodehost/rsm", "test/golden"], ".test.ts")
     .filter((path) => !slow.test(path))
     .map((path) => `dist/${path.replace(/ts$/, "js")}`);

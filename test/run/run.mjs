@@ -1,12 +1,14 @@
 /**
  * Runs the compiled tests of one npm script, and prints a summary. suites.mjs chooses the files.
  *
- *   test                lint, then the quick tests
- *   test word…          the files without a suffix whose path contains one of the words; no lint
- *   test:SUITE [word…]  the files of that suite, or those that the words choose
- *   test:node [major]   test:node with that Node (default 24), taken from the npm package node-<os>-<arch>
+ *   test                lint, then the unit tests
+ *   test word…          the files of the gate whose path contains one of the words; no lint
+ *   test:SUITE [word…]  the files of the suite integration, e2e or long
+ *   check               lint, then all suites of the gate
  *
- *   --node <major>      runs any of these with another Node
+ *   --node <major>      runs the tests with another Node, taken from the npm package node-<os>-<arch>
+ *   --extended          runs the files that can use more seeds and cases, with all of them
+ *   --manual            for test:long: runs the files named x.manual.test.ts
  *   --minutes <n>       ends and fails a run that takes longer, including installation and build
  *   --list              prints the files in the order of their start, and runs nothing
  *
@@ -21,40 +23,40 @@ import { planOf } from "./suites.mjs";
 
 const SLOWEST = 20;
 /** Ends a group that hangs in a run without `--minutes`. It is far longer than any machine needs. */
-const HANG_MS = 4 * 3_600_000;
+const HANG_MS = 8 * 3_600_000;
 
 export async function runTests(verb, args) {
-  const { words, budget, major, list } = optionsOf(verb, args);
-  const groups = planOf(verb, words, Number.parseInt(major ?? process.versions.node, 10));
+  const { words, budget, major, list, extended, manual } = optionsOf(args);
+  const groups = planOf(verb, { words, extended, manual, major: Number.parseInt(major ?? process.versions.node, 10) });
+  if (groups.length === 0) throw new Failure(`no file of ${verb} matches; slow files need \`npm run test:long\``, 2);
   if (list) {
     for (const path of groups.flatMap(({ files }) => files)) print(path);
     return 0;
   }
-  if (verb === "test" && words.length === 0 && !(await lint())) return 1;
+  if ((verb === "test" || verb === "check") && words.length === 0 && !(await lint())) return 1;
   const node = major === undefined ? process.execPath : await otherNode(major);
   const results = [];
-  for (const stage of [groups.filter(({ isAlone }) => !isAlone), groups.filter(({ isAlone }) => isAlone)]) {
-    results.push(...(await Promise.all(stage.map((group) => runGroup(group, { node, budget, verb })))));
+  for (const group of groups) {
+    results.push(await runGroup(group, { node, budget }));
     endBySignal(...results);
   }
   return summarize(verb, results);
 }
 
 /** `budget` is the number of seconds from the start of this process until the run is ended. */
-function optionsOf(verb, args) {
+function optionsOf(args) {
   const { values, positionals } = parsed(args);
   const minutes = Number(values.minutes ?? Number.POSITIVE_INFINITY);
   if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
   const seed = process.env.DRUMLINE_TEST_SEED ?? "1";
   if (!/^[1-9]\d{0,8}$/.test(seed)) throw new Failure(`DRUMLINE_TEST_SEED is ${seed}, expected 1 to 999999999`, 2);
-  const major = values.node ?? (verb === "test:node" ? (positionals[0] ?? "24") : undefined);
-  const words = verb === "test:node" ? [] : positionals;
-  return { words, budget: minutes * 60, major, list: values.list === true };
+  return { ...values, words: positionals, budget: minutes * 60, major: values.node };
 }
 
 function parsed(args) {
   try {
-    const options = { minutes: { type: "string" }, node: { type: "string" }, list: { type: "boolean" } };
+    const [string, flag] = [{ type: "string" }, { type: "boolean" }];
+    const options = { minutes: string, node: string, list: flag, extended: flag, manual: flag };
     return parseArgs({ args, options, allowPositionals: true });
   } catch (error) {
     throw new Failure(error.message, 2);
@@ -72,7 +74,7 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { node, budget, verb }) {
+async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { node, budget }) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
@@ -82,7 +84,7 @@ async function runGroup({ name, files, processes, atOnce, hasLongVolume }, { nod
   // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
   if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
   // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
-  if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
+  if (!files.some((path) => path.endsWith(".registry.test.ts"))) delete env.NODE_EXTRA_CA_CERTS;
   const program = ["test/run/group.mjs", `--at-once=${atOnce}`];
   const compiled = processes.map((paths) => paths.map((path) => `dist/${path.replace(/ts$/, "js")}`).join(","));
   const startedMs = performance.now();
@@ -145,7 +147,6 @@ function summarize(verb, results) {
     print(`   ${name}: ${passed} passed, ${failed} failed, ${skipped} skipped (${seconds.toFixed(0)} s)`);
   }
   for (const { failures } of results) for (const failure of failures) print(`   FAIL ${failure}`);
-  if (results.length === 0) print("   no test files of this kind");
   print(`${sum("passed")} passed, ${sum("failed")} failed, ${sum("skipped")} skipped`);
   return sum("failed") === 0 ? 0 : 1;
 }

@@ -1,6 +1,6 @@
 /**
  * Masters, agents and hosts together on virtual time with seeded faults. The masters never violate M1–M9, and after the
- * faults the system recovers and stays stable (V1–V7). `npm run test:sim` runs four such files with different seeds.
+ * faults the system recovers and stays stable (V1–V7). The full run runs four such files with different seeds.
  * For more seeds: npm run sim -- system --seeds 1000 --steps 20000.
  */
 import assert from "node:assert/strict";

@@ -1,6 +1,6 @@
 /**
  * The table of allowed imports. The longest matching `folder` applies; `may` lists path prefixes from the root. A folder
- * may always import itself, and tests may import anything. tidy.test.ts also demands that no two folders import each
+ * may always import itself, and tests may import anything. tidy.smoke.test.ts also demands that no two folders import each
  * other.
  */
 export interface Layer {

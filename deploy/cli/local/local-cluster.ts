@@ -24,6 +24,8 @@ export interface ClusterOptions {
   readonly downAfterMs: number;
   /** Path of the CLI. Default: the one next to this file. */
   readonly program?: string;
+  /** Additional flags of every master. */
+  readonly masterFlags?: readonly string[];
   /** Additional flags of the host with this number, from 1. */
   readonly hostFlags?: (host: number) => readonly string[];
   /** Hosts keep their ports over restarts. Default false: they use free ports. */
@@ -247,7 +249,8 @@ export class LocalCluster {
 
   #spawnMaster(name: string, dataDir: string, ports: number): DrumlineProcess {
     const args = ["master", "--config", this.configPath, "--data", dataDir, "--ports", String(ports)];
-    return this.#spawn(name, [...args, "--down-after", `${this.#options.downAfterMs}ms`, "--json"]);
+    const { masterFlags = [], downAfterMs } = this.#options;
+    return this.#spawn(name, [...args, ...masterFlags, "--down-after", `${downAfterMs}ms`, "--json"]);
   }
 
   #spawnHost(host: Pick<Member, "name" | "dataDir" | "ports">, flags: readonly string[] = []): DrumlineProcess {

@@ -30,7 +30,7 @@ interface Kind {
   readonly slope?: number;
   /** What counts against the budget of the shard. */
   bytes(machine: Holder): number;
-  /** What the items take of the heap besides that. heap-budgets.test.ts measures it. */
+  /** What the items take of the heap besides that. heap-budgets.integration.test.ts measures it. */
   extraBytes(machine: Holder): number;
 }
 

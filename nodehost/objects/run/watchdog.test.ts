@@ -1,4 +1,4 @@
-/** The watchdog in a process with a preload. crash-guard.test.ts has what follows when it ends a host. */
+/** The watchdog in a process with a preload. crash-guard.integration.test.ts has what follows when it ends a host. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Faults of the simulated bus, on virtual time. bus.test.ts runs the suite for all buses on it. */
+/** Faults of the simulated bus, on virtual time. bus.integration.test.ts runs the suite for all buses on it. */
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import type { Bus } from "../../../shared/bus/port.js";

@@ -1,4 +1,4 @@
-/** How a ShardRegistry follows hosts, and its errors when no host is reachable. See also find-shards.test.ts. */
+/** How a ShardRegistry follows hosts, and its errors when no host is reachable. See also find-shards.integration.test.ts. */
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { type TestContext, test } from "node:test";

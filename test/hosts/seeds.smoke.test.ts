@@ -1,4 +1,4 @@
-/** The first seeds of the simulator of hosts, with its default faults. `hosts.test.ts` adds sessions and other faults. */
+/** The first seeds of the simulator of hosts, with its default faults. `hosts.long.test.ts` adds sessions and other faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FIRST_SEED, GATE_SEEDS, volume } from "../kit/volume.js";

@@ -1,4 +1,4 @@
-/** What the walk calls damage, and what not. nodehost/objects/state/disk-machine.test.ts damages the pages of a real table. */
+/** What the walk calls damage, and what not. nodehost/objects/state/disk-machine.integration.test.ts damages the pages of a real table. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { readdir, readFile, truncate, writeFile } from "node:fs/promises";

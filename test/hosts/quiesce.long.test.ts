@@ -1,7 +1,7 @@
 /**
  * Idle shards of whole hosts on virtual time. They become quiescent, then cost nothing, and wake on requests. The hosts
  * watch over them: they notice when a host dies, freezes or restarts, or stops a replica. For large numbers of shards
- * see idle-shards.test.ts.
+ * see idle-shards.long.test.ts.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

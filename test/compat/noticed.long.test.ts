@@ -3,7 +3,7 @@
  * detects changes of meaningful bytes: `drumline data inspect` at seeded places, and kv-disk when it opens.
  *
  * Some bytes mean nothing: zeros and padding of the log, superseded snapshots, old pages in LMDB files, and lock files.
- * Only running hosts read `addresses.json`, `fence.json` and `peers`; recorded.test.ts covers them.
+ * Only running hosts read `addresses.json`, `fence.json` and `peers`; recorded.e2e.test.ts covers them.
  */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";

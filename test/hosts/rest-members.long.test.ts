@@ -1,6 +1,6 @@
 /**
  * Idle shards with missing members: started late, returning, or never started. Also what a waking leader knows of its
- * members: the time when each was last heard, not the time when it woke. For quiescence in general see quiesce.test.ts.
+ * members: the time when each was last heard, not the time when it woke. For quiescence in general see quiesce.long.test.ts.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** Who gets which patch, and the warnings. attach.test.ts tests what intercept.ts passes on. */
+/** Who gets which patch, and the warnings. attach.integration.test.ts tests what intercept.ts passes on. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";

@@ -1,19 +1,19 @@
 /**
- * A killed host is replaced under load with a real nats-server. The demo's test does the same with the embedded broker,
- * and also kills the leading master.
+ * A killed host is replaced under load. The test uses nats-server if it is installed, and otherwise the embedded broker.
+ * The demo's test also kills the leading master.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
+import { findNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
-test("a killed host is replaced, on nats-server", { skip: skipWithoutNatsServer() }, async (t) => {
+test("a killed host is replaced", async (t) => {
   const limit = limitOf(t);
-  const server = await startNatsServer();
-  t.after(() => server.stop());
-  const nats = `nats://127.0.0.1:${server.port}`;
-  const loaded = await LoadedCluster.start(t, { limit, hosts: 4, shards: 6, downAfterMs: 4_000, nats });
+  const server = findNatsServer() === undefined ? undefined : await startNatsServer();
+  t.after(() => server?.stop());
+  const broker = server && { nats: `nats://127.0.0.1:${server.port}` };
+  const loaded = await LoadedCluster.start(t, { limit, hosts: 4, shards: 6, downAfterMs: 4_000, ...broker });
   await awaitWrites(loaded.load, limit, 50);
   const victim = await loaded.leadingHost();
   const [before] = await loaded.views.infos([victim.apiAddress]);
@@ -25,11 +25,10 @@ test("a killed host is replaced, on nats-server", { skip: skipWithoutNatsServer(
   const operations = await loaded.cluster.control.operations({ finished: true });
   assert.ok(operations.some(({ kind }) => kind === "replace"));
   for (const { shardId, replicaId } of before.clusterInfo) {
-    // A move that was under way when the host died takes the place of a repair.
     const own = operations.filter((operation) => operation.shardId === shardId);
     const isVictim = (step: string): boolean => step.endsWith(` replica ${replicaId} on ${before.hostId}`);
     assert.ok(
-      own.some(({ kind, steps }) => (kind === "replace" || kind === "move") && steps.some(isVictim)),
+      own.some(({ kind, steps }) => kind === "replace" && steps.some(isVictim)),
       `replica ${replicaId} of shard ${shardId} was not replaced by an operation: ${JSON.stringify(own)}`,
     );
   }

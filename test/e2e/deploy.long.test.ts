@@ -70,7 +70,7 @@ test("master and host with the users of deploy/nats; metrics", { skip: skipWitho
   assert.equal((await fetch(`http://${host.httpAddress}/`)).status, 404, "a NodeHost has none");
   const exported = `${await textAt(master.httpAddress, "/metrics")}\n${await textAt(host.httpAddress, "/metrics")}`;
   const names = new Set([...exported.matchAll(/^([a-z][a-z0-9_]*)/gm)].map(([name]) => name));
-  // A metric of objects has no series until a keyspace exists; object-errors.e2e.test.ts checks their values.
+  // A metric of objects has no series until a keyspace exists; object-errors.long.test.ts checks their values.
   for (const [, name = "", kind] of exported.matchAll(/^# TYPE (drumline_object\w+) (\w+)$/gm)) {
     names.add(kind === "histogram" ? `${name}_bucket` : name);
   }

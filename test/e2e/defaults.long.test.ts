@@ -1,7 +1,7 @@
 /**
  * The first start of a deployment with no setting at all: the first call of a new keyspace succeeds as soon as
  * `keyspace create --wait` has returned, and a second keyspace is created after a failover of the masters. Times are
- * only printed; test/system-sim/warm-up.test.ts checks them on virtual time.
+ * only printed; test/system-sim/warm-up.long.test.ts checks them on virtual time.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
