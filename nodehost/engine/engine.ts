@@ -144,6 +144,7 @@ export class Engine {
       leaderless: this.#leaderless,
       slicer: this.slicer,
       diskChanges: new ChangeBudget(),
+      diskShared: {},
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,

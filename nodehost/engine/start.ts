@@ -175,7 +175,12 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
   const witness = { shardId, replicaId, incarnation, membership, sink, crc32, now };
   if (machine === undefined) return new WitnessRsm(witness);
   if (machine.kind === "onDisk")
-    machine.machine.useHostEnv?.({ logger: ports.env.logger.child({ shardId }), now, changes: ports.diskChanges });
+    machine.machine.useHostEnv?.({
+      logger: ports.env.logger.child({ shardId }),
+      now,
+      changes: ports.diskChanges,
+      shared: ports.diskShared,
+    });
   return new Rsm({
     shardId,
     replicaId,

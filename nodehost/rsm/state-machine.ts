@@ -12,6 +12,7 @@
 import type { Env } from "../../shared/env/env.js";
 import type { OpError } from "../../shared/errors.js";
 import type { ChangeBudget } from "../../shared/types/change-budget.js";
+import type { SharedByStores } from "../../shared/types/storage.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -220,6 +221,7 @@ export interface PartialUpdate {
 /** What a host gives Drumline's own machines on disk. Such a host also checks their data after a crash. @internal */
 export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
   readonly changes?: ChangeBudget;
+  readonly shared?: SharedByStores;
 }
 
 /** The disk space of an on-disk machine. */

@@ -1,6 +1,6 @@
 /** Measures the heap of this process, for budgets that must refuse work before V8 ends the process. */
 import { readFileSync } from "node:fs";
-import { totalmem } from "node:os";
+import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
 import { measureMemory } from "node:vm";
 import { resourceLimits } from "node:worker_threads";
@@ -50,6 +50,12 @@ function anonymousBytes(): number | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** The memory that the page cache can use, on this machine and within the limit of this container. */
+export function availableMemoryBytes(): number {
+  // On Linux, `freemem` includes the page cache that can be reclaimed.
+  return Math.min(freemem(), memoryLimitBytes() - (anonymousBytes() ?? 0));
 }
 
 /** Reading the limit takes several system calls, so it is done once. */

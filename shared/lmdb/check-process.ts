@@ -15,10 +15,11 @@ import { WalkStep } from "./walk-steps.js";
 const OUTPUT_LENGTH_MAX = 4_096;
 const IDLE_MS = 5_000;
 
-/** The idle child of each program. All hosts of a process share them. */
-const idle = new Map<string, CheckProcess>();
+/** The idle children of a host, by their program. */
+export type IdleChecks = Map<string, CheckProcess>;
 
 export class CheckProcess {
+  readonly #idle: IdleChecks;
   readonly #program: string;
   readonly #child: ChildProcess;
   #stdout = "";
@@ -28,13 +29,14 @@ export class CheckProcess {
   #settle: ((result: Walked) => void) | undefined;
 
   /** The caller must call `check` immediately. */
-  static takeIdle(program: string): CheckProcess | undefined {
+  static takeIdle(idle: IdleChecks, program: string): CheckProcess | undefined {
     const found = idle.get(program);
     idle.delete(program);
     return found;
   }
 
-  constructor(program: string, env: NodeJS.ProcessEnv) {
+  constructor(idle: IdleChecks, program: string, env: NodeJS.ProcessEnv) {
+    this.#idle = idle;
     this.#program = program;
     const child: ChildProcess = spawn(process.execPath, [program], { env, windowsHide: true });
     this.#child = child;
@@ -71,9 +73,9 @@ export class CheckProcess {
     this.#timer?.refresh();
     this.#stdout = (this.#stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
     if (this.#child.killed || !this.#stdout.includes(WalkStep.Sound)) return;
-    if (idle.has(this.#program)) this.#kill();
+    if (this.#idle.has(this.#program)) this.#kill();
     else {
-      idle.set(this.#program, this);
+      this.#idle.set(this.#program, this);
       this.#killAfter(IDLE_MS, "unref");
       this.#settle({ verdict: "sound", ended: "" });
     }
@@ -99,6 +101,6 @@ export class CheckProcess {
 
   #retire(): void {
     clearTimeout(this.#timer);
-    if (idle.get(this.#program) === this) idle.delete(this.#program);
+    if (this.#idle.get(this.#program) === this) this.#idle.delete(this.#program);
   }
 }

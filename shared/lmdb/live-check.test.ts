@@ -8,6 +8,7 @@ import { pathToFileURL } from "node:url";
 import { keyOf } from "../../nodehost/apps/kv-disk/pair-codec.js";
 import { PairTable } from "../../nodehost/apps/kv-disk/pair-table.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { silentLogger } from "../env/env.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
 import { readRecords } from "./live-reader.js";
 import { WalkStep } from "./walk-steps.js";
@@ -17,9 +18,9 @@ const PAGE_BYTES = 4_096;
 const LEAF = 2;
 const BRANCH = 1;
 
-async function filled(t: TestContext) {
+async function filled(t: TestContext, shared = {}) {
   const directory = await tempDir();
-  const table = await PairTable.open(directory);
+  const table = await PairTable.open(directory, { env: { logger: silentLogger, now: () => 0, shared } });
   t.after(() => table.close());
   const put = async (from: number, count: number, value: string): Promise<void> => {
     for (let n = from; n < from + count; n++) table.set(`key ${1_000 + n}`, value, Buffer.from(value));
@@ -56,7 +57,8 @@ test("a table that grows during its check is sound", async (t) => {
 });
 
 test("consecutive checks share one child, which sees the present content of each file", async (t) => {
-  const [one, other] = [await filled(t), await filled(t)];
+  const host = {};
+  const [one, other] = [await filled(t, host), await filled(t, host)];
   await one.table.check(NEVER);
   const onSpawn = t.mock.fn();
   subscribe("child_process", onSpawn);

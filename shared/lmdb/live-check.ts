@@ -9,12 +9,13 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../errors.js";
-import { CheckProcess } from "./check-process.js";
+import { CheckProcess, type IdleChecks } from "./check-process.js";
 import { type Walked, withoutPreloads } from "./walk.js";
 
 export interface LiveCheck {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
+  readonly idle: IdleChecks;
   /** A module that calls `checkAsChild`. */
   readonly program: URL;
   /** Compares counts and sums even under writes. The file reuses no pages meanwhile. */
@@ -29,8 +30,9 @@ export interface LiveCheck {
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
-  const read = (): Promise<Walked> => withoutPreloads((env) => run(check, () => new CheckProcess(program, env)));
-  const reused = await run(check, () => CheckProcess.takeIdle(program));
+  const read = (): Promise<Walked> =>
+    withoutPreloads((env) => run(check, () => new CheckProcess(check.idle, program, env)));
+  const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
   // A finding costs the replica its place. Damage on the disk is found again, and a mishap of one process is not.
   const { verdict, ended } = first.verdict === "damaged" ? await read() : first;

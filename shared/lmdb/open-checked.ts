@@ -10,9 +10,10 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import { isOpError } from "../errors.js";
-import { checkLiveLmdb } from "./live-check.js";
+import type { SharedByStores } from "../types/storage.js";
+import { HostResources } from "./host-resources.js";
+import { checkLiveLmdb, type LiveCheck } from "./live-check.js";
 import { type Coding, openLmdb } from "./open.js";
-import { watchPageFaults } from "./prefetch.js";
 import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
@@ -35,6 +36,8 @@ export interface CheckedLmdb {
   readonly mappedFile?: string;
   /** For its `LmdbWriter`. */
   readonly mark?: UseMark;
+  /** Like `db.get`, but counts the read for `isCold`, and loads a cold large value in one piece. */
+  get?(key: Buffer): Buffer | undefined;
   /** True while reads are likely to wait for the disk. */
   isCold?(): boolean;
   /** True from a start after a crash, until `check` has passed. */
@@ -49,6 +52,7 @@ export interface CheckedLmdb {
 export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
 
 export interface OpenOptions extends RewriteOptions {
+  readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedByStores }) | undefined;
   readonly inTurn?: RewriteQueue | undefined;
   readonly coding?: Coding;
   /** The caller runs `check` soon if the file `isUnchecked`. Default: after a crash, the file is checked first. */
@@ -78,8 +82,10 @@ export async function openCheckedLmdb<T>(
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();
-  const checks = new Checks(db, directory, mark, isUnchecked);
+  const host = HostResources.of(options.env?.shared);
+  const checks = new Checks({ db, directory, idle: host.idleChecks }, mark, isUnchecked);
   const close = async (): Promise<void> => {
+    host.pageCache.remove(file);
     await checks.close();
     await db.close();
     await mark.close(checks.isDue);
@@ -94,13 +100,15 @@ export async function openCheckedLmdb<T>(
       isUnclean,
       mappedFile: file,
       mark,
-      isCold: watchPageFaults(bytes > 0),
+      get: host.createGetter(db, file),
+      isCold: () => host.pageCache.isCold(),
       isUnchecked: () => checks.isDue,
       check: (program, signal) => checks.run(program, signal),
       close,
     });
     if (bytes === 0) await mark.create();
     mark.setSound(!isUnchecked);
+    host.pageCache.add(file, bytes);
     OPENED.publish({ directory });
     return result;
   } catch (error) {
@@ -109,21 +117,21 @@ export async function openCheckedLmdb<T>(
   }
 }
 
+type CheckTarget = Pick<LiveCheck, "db" | "directory" | "idle">;
+
 /** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
 class Checks {
   /** No check has passed since the crash. */
   isDue: boolean;
   readonly #mark: UseMark;
-  readonly #db: RootDatabase<Buffer, Buffer>;
-  readonly #directory: string;
+  readonly #target: CheckTarget;
   readonly #running = new Map<AbortController, Promise<void>>();
   #isClosed = false;
 
-  constructor(db: RootDatabase<Buffer, Buffer>, directory: string, mark: UseMark, isDue: boolean) {
+  constructor(target: CheckTarget, mark: UseMark, isDue: boolean) {
     this.isDue = isDue;
     this.#mark = mark;
-    this.#db = db;
-    this.#directory = directory;
+    this.#target = target;
   }
 
   async run(program: URL, signal: AbortSignal): Promise<void> {
@@ -132,8 +140,7 @@ class Checks {
     if (this.#isClosed || signal.aborted) abort();
     signal.addEventListener("abort", abort);
     const running = checkLiveLmdb({
-      db: this.#db,
-      directory: this.#directory,
+      ...this.#target,
       program,
       isWhole: this.isDue,
       signal: cancel.signal,

@@ -2,18 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
 import { openLmdb } from "./open.js";
-import { Prefetcher, watchPageFaults } from "./prefetch.js";
-
-test("the page cache is cold for ten seconds after a fault, and after a pause", () => {
-  let [nowMs, faults] = [0, 7];
-  const isCold = watchPageFaults(false, { now: () => nowMs, count: () => faults });
-  const after = (ms: number, more = 0): boolean => {
-    nowMs += ms;
-    faults += more;
-    return isCold();
-  };
-  assert.deepEqual([after(10), after(10, 1), after(9_999), after(1), after(60_000)], [false, true, true, false, true]);
-});
+import { Prefetcher } from "./prefetch.js";
 
 test("keys of any length share a few threads, and nothing is read after the close", async (t) => {
   const db = await openLmdb<Buffer, Buffer>(await tempDir(), { keyEncoding: "binary" });

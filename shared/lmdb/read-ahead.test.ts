@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { LargeValueLoader } from "./large-values.js";
 import { openLmdb } from "./open.js";
 import { windowsOf, withReadAhead } from "./read-ahead.js";
 
@@ -69,4 +70,24 @@ test("a scan goes on whatever the file holds", async () => {
     }),
   );
   await scan(`${file}.missing`);
+});
+
+test("the loader of large values finds exactly the bytes of each, and survives damaged pages", async () => {
+  const sizeOf = (n: number) => (n === 500 ? 1_500_000 : n % 25 === 0 ? 20_000 : 10);
+  const [file, loader] = [await fileOf(1_000, sizeOf), new LargeValueLoader()];
+  const content = readFileSync(file);
+  const load = (n: number | string) => loader.load(file, Buffer.from(`${n}`.padStart(200, "0")));
+  for (let n = 0; n < 1_000; n++) {
+    const found = load(n);
+    const expected = n % 25 === 0 ? `<${n}>`.padStart(sizeOf(n)) : undefined;
+    assert.ok((found && content.toString("latin1", found.start, found.end)) === expected, `record ${n}`);
+  }
+  assert.deepEqual([load(5_000), load("!")], [undefined, undefined]);
+  const damage = fc.property(fc.nat(160), fc.nat(255), (offset, byte) => {
+    const damaged = Buffer.from(content);
+    for (let at = offset; at < damaged.length; at += 4_096) damaged[at] = byte;
+    writeFileSync(file, damaged);
+    assert.ok((load(25)?.end ?? 0) <= content.length);
+  });
+  fc.assert(damage, { numRuns: 30 });
 });

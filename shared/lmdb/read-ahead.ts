@@ -3,24 +3,13 @@
  * because it makes every cold record cost hundreds of kilobytes, and lmdb cannot move a cursor on another thread. So this
  * follows the B-tree with ordinary reads: a window of pages at a time, each window in the order of the file.
  *
- *   page  u16 flags at 18, u16 twice the number of nodes at 20, from 24 the u16 offset of each node after this header
- *   node  in a branch u48 child page. In a leaf u32 size of the value, u16 flags, u16 size of the key, key, and the value
- *         or the u64 number of its first page
- *
  * Invariant: this is only a hint. No byte that it reads reaches a caller, and at anything unexpected, such as damage or
  * the layout of another platform, it ends and leaves the scan to wait for its own pages.
  */
 
 import { type FileHandle, open } from "node:fs/promises";
 import { defined } from "../assert.js";
-
-const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
-const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
-/** Offsets in the first two pages. The one with the higher transaction is valid. */
-const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
-const MAGIC = 0xbeefc0de;
-const PAGE_NUMBER_BYTES = 6;
-const DEPTH_MAX = 32;
+import { childrenOf, DEPTH_MAX, type Leaf, leafOf, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
 
 /** A scan needs room for about three windows in the page cache. */
 const WINDOW_BYTES = 32 * 1024 * 1024;
@@ -91,8 +80,7 @@ export async function* windowsOf(file: string, windowBytes: number, signal: Abor
     const first = await metaAt(0);
     const pageSize = first.readUInt32LE(META.pageSize);
     if (first.readUInt32LE(META.magic) !== MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0) return;
-    const second = await metaAt(pageSize);
-    const meta = numberAt(first, META.transaction) > numberAt(second, META.transaction) ? first : second;
+    const meta = newerMeta(first, await metaAt(pageSize));
     const [depth, leaves] = [meta.readUInt16LE(META.depth), numberAt(meta, META.leaves)];
     if (depth === 0 || depth > DEPTH_MAX || leaves === 0) return;
     const windowPages = Math.ceil(windowBytes / pageSize);
@@ -111,12 +99,6 @@ interface TreeFile {
   readonly windowPages: number;
   /** So many leaves fill a window on average, with the pages of their values. */
   readonly windowLeaves: number;
-}
-
-interface Leaf {
-  readonly records: number;
-  /** The values that have pages of their own. */
-  readonly values: readonly { readonly first: number; readonly bytes: number }[];
 }
 
 class Tree {
@@ -194,31 +176,4 @@ function* runsOf(pages: readonly number[], pageSize: number): Generator<number[]
     run.push(page);
   }
   if (run.length > 0) yield run;
-}
-
-function childrenOf(page: Buffer): number[] {
-  return nodesOf(page, PAGE.isBranch).map((node) => numberAt(page, node));
-}
-
-function leafOf(page: Buffer): Leaf {
-  const nodes = nodesOf(page, PAGE.isLeaf);
-  const values = nodes
-    .filter((node) => (page.readUInt16LE(node + NODE.flags) & NODE.hasOwnPages) !== 0)
-    .map((node) => ({
-      first: numberAt(page, node + NODE.header + page.readUInt16LE(node + NODE.keySize)),
-      bytes: page.readUInt32LE(node),
-    }));
-  return { records: nodes.length, values };
-}
-
-function nodesOf(page: Buffer, kind: number): number[] {
-  if ((page.readUInt16LE(PAGE.flags) & kind) === 0) throw new RangeError("a page is of another kind");
-  const nodes: number[] = [];
-  const end = PAGE.header + page.readUInt16LE(PAGE.nodes);
-  for (let at = PAGE.header; at < end; at += 2) nodes.push(PAGE.header + page.readUInt16LE(at));
-  return nodes;
-}
-
-function numberAt(page: Buffer, offset: number): number {
-  return page.readUIntLE(offset, PAGE_NUMBER_BYTES);
 }

@@ -46,3 +46,8 @@ export function appWith(app: string, storage: unknown): string {
   if (storage === storageOf(app)) return app;
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
 }
+
+/** Holds what the stores on disk of one host share. The first store fills it, because the engine does not know LMDB. */
+export interface SharedByStores {
+  resources?: object;
+}

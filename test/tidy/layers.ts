@@ -96,7 +96,11 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },
   { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
-  { folder: "shared/lmdb/", may: [...PURE, ...PORTS, "shared/files/"], packages: [...NODE, "lmdb"] },
+  {
+    folder: "shared/lmdb/",
+    may: [...PURE, ...PORTS, "shared/files/", "shared/env/heap.ts"],
+    packages: [...NODE, "lmdb"],
+  },
   { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
   { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util"] },

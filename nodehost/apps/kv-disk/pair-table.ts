@@ -123,7 +123,7 @@ export class PairTable implements KvPairs {
   }
 
   get(key: string): Pair | undefined {
-    return find(this.#layers, key, () => this.#stored(key, undefined));
+    return find(this.#layers, key, () => this.#stored(key));
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {
@@ -263,9 +263,9 @@ export class PairTable implements KvPairs {
     active.bytes += key.length + (pair?.value.length ?? 0);
   }
 
-  #stored(key: string, transaction: Transaction | undefined): Pair | undefined {
+  #stored(key: string): Pair | undefined {
     try {
-      const bytes = this.#db.get(keyOf(key), transaction === undefined ? {} : { transaction });
+      const bytes = this.#opened.get === undefined ? this.#db.get(keyOf(key)) : this.#opened.get(keyOf(key));
       return bytes === undefined ? undefined : decodePair(bytes, key, this.#opened.file);
     } catch (error) {
       throw readError(this.#opened.file, error);

@@ -27,7 +27,7 @@ const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 
 export type PairDb = RootDatabase<Buffer, Buffer>;
 
-export interface OpenTable extends Pick<CheckedLmdb, "check" | "mark" | "isCold" | "isUnchecked"> {
+export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | "isCold" | "isUnchecked"> {
   readonly db: PairDb;
   readonly directory: string;
   /** File name for error messages. */

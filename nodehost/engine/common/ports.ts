@@ -6,6 +6,7 @@ import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { ChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { SharedByStores } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
@@ -94,6 +95,7 @@ export interface ReplicaPorts {
   readonly leaderless: LeaderlessShards;
   readonly slicer: Slicer;
   readonly diskChanges: ChangeBudget;
+  readonly diskShared: SharedByStores;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;

@@ -132,7 +132,7 @@ export class Records {
     if (this.areDiscarded) return undefined;
     const key = keyOf(name);
     try {
-      const value = this.#lmdb.db.get(key);
+      const value = this.#lmdb.get === undefined ? this.#lmdb.db.get(key) : this.#lmdb.get(key);
       return value === undefined ? undefined : decodeRecord(key, value);
     } catch (error) {
       throw this.damaged(errorText(error));

@@ -1,0 +1,31 @@
+/** What the LMDB files of one host share. */
+import type { RootDatabase } from "lmdb";
+import type { SharedByStores } from "../types/storage.js";
+import type { IdleChecks } from "./check-process.js";
+import { LargeValueHistory, LargeValueLoader } from "./large-values.js";
+import { PageCache } from "./page-cache.js";
+
+export class HostResources {
+  readonly idleChecks: IdleChecks = new Map();
+  readonly pageCache = new PageCache();
+  readonly #largeValues = new LargeValueLoader();
+
+  /** A file that is opened without a host shares nothing. */
+  static of(shared: SharedByStores = {}): HostResources {
+    const resources = shared.resources instanceof HostResources ? shared.resources : new HostResources();
+    shared.resources = resources;
+    return resources;
+  }
+
+  /** Returns the `get` of a CheckedLmdb. */
+  createGetter(db: RootDatabase<Buffer, Buffer>, file: string): (key: Buffer) => Buffer | undefined {
+    const history = new LargeValueHistory();
+    return (key) => {
+      if (history.isLikely && this.pageCache.isCold()) this.#largeValues.load(file, key);
+      this.pageCache.countRead();
+      const value = db.get(key);
+      history.record(value?.length ?? 0);
+      return value;
+    };
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Brings a large value into the page cache with one read. Through the memory map, the event loop would wait for the disk
+ * once per page. lmdb does not tell where a value lies, so this searches the B-tree with ordinary reads.
+ *
+ * Invariant: as in read-ahead.ts, this is only a hint, and gives up at anything unexpected.
+ */
+import { closeSync, openSync, readSync } from "node:fs";
+import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
+
+const CHUNK_BYTES = 1024 * 1024;
+const META_BYTES = 256;
+/** For a smaller value, the search costs about as much as it saves. */
+const LARGE_BYTES = 16 * 1024;
+/** The search stays on for this many reads after a large value. */
+const READS_AFTER_LARGE = 64;
+
+/** Tells whether the next value of a file is likely to be large, from the values before it. */
+export class LargeValueHistory {
+  #remaining = 0;
+
+  get isLikely(): boolean {
+    return this.#remaining > 0;
+  }
+
+  record(bytes: number): void {
+    this.#remaining = bytes >= LARGE_BYTES ? READS_AFTER_LARGE : Math.max(0, this.#remaining - 1);
+  }
+}
+
+export class LargeValueLoader {
+  #buffer: Buffer | undefined;
+
+  /** Returns the part of the file that it has loaded, if the key has a value with pages of its own. Never throws. */
+  load(file: string, key: Buffer): { readonly start: number; readonly end: number } | undefined {
+    try {
+      const descriptor = openSync(file, "r");
+      try {
+        return this.#load(descriptor, key);
+      } finally {
+        closeSync(descriptor);
+      }
+    } catch {
+      return undefined;
+    }
+  }
+
+  #load(descriptor: number, key: Buffer): ReturnType<LargeValueLoader["load"]> {
+    this.#buffer ??= Buffer.allocUnsafeSlow(CHUNK_BYTES);
+    const buffer = this.#buffer;
+    const read = (position: number, length: number, offset = 0): Buffer => {
+      if (readSync(descriptor, buffer, offset, length, position) < length) throw new RangeError("short read of a page");
+      return buffer.subarray(offset, offset + length);
+    };
+    const first = read(0, META_BYTES);
+    if (first.readUInt32LE(META.magic) !== MAGIC) return undefined;
+    const pageSize = first.readUInt32LE(META.pageSize);
+    const meta = newerMeta(first, read(pageSize, META_BYTES, META_BYTES));
+    let page = numberAt(meta, META.root);
+    for (let depth = Math.min(meta.readUInt16LE(META.depth), DEPTH_MAX); depth > 1; depth--)
+      page = findChild(read(page * pageSize, pageSize), key);
+    const value = findLargeValue(read(page * pageSize, pageSize), key);
+    if (value === undefined) return undefined;
+    const start = value.first * pageSize + PAGE.header;
+    const end = start + value.bytes;
+    for (let at = start; at < end; at += CHUNK_BYTES) read(at, Math.min(CHUNK_BYTES, end - at));
+    return { start, end };
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * Estimates whether a host's LMDB files are in the page cache, and loads them in the background while they fit.
+ *
+ * The kernel's read-ahead is off, because with data larger than memory it reads hundreds of kilobytes per cold record.
+ * Without help, a file would therefore warm up by one page fault per 4 KiB.
+ *
+ * Invariant: this only affects speed. It ignores every error, and no byte that it reads reaches a caller.
+ */
+import { open, stat } from "node:fs/promises";
+import { availableMemoryBytes } from "../env/heap.js";
+
+/** Counting faults is a system call that visits every thread. */
+const SAMPLE_MS = 10;
+/** After a pause of this length, the absence of faults says nothing about the page cache. */
+const PAUSE_MS = 10_000;
+/** One wait for the disk costs about as much as prefetching this many records that are already cached. */
+const READS_PER_FAULT = 32;
+/** A few stray faults do not turn prefetching on, and about 2,000 reads without a fault turn it off. */
+const DEBT = { cold: 4 * READS_PER_FAULT, max: 64 * READS_PER_FAULT };
+/** The files are loaded only if they take at most this share of the available memory. */
+const MEMORY_SHARE = 1 / 2;
+/** Limits the reloading of evicted files, in case other processes keep taking the page cache. */
+const RELOAD_BYTES_PER_FAULT = 64 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
+
+export interface MemoryProbe {
+  now(): number;
+  /** The page faults of all threads that have read from a disk. */
+  faults(): number;
+  availableBytes(): number;
+}
+
+const PROCESS: MemoryProbe = {
+  now: () => performance.now(),
+  faults: () => process.resourceUsage().majorPageFault,
+  availableBytes: availableMemoryBytes,
+};
+
+export class PageCache {
+  readonly #probe: MemoryProbe;
+  /** The last known size of each open file. */
+  readonly #sizes = new Map<string, number>();
+  #totalBytes = 0;
+  readonly #queued = new Set<string>();
+  #loading: Promise<void> | undefined;
+  /** Each fault adds `READS_PER_FAULT` and each read subtracts 1, so this grows while prefetching pays off. */
+  #debt = 0;
+  #faults: number;
+  #faultsAtLoad: number;
+  #sampledMs: number;
+
+  constructor(probe = PROCESS) {
+    this.#probe = probe;
+    this.#faults = probe.faults();
+    this.#faultsAtLoad = this.#faults;
+    this.#sampledMs = probe.now();
+  }
+
+  /** The background work in progress. It never rejects. */
+  get loading(): Promise<void> | undefined {
+    return this.#loading;
+  }
+
+  add(file: string, bytes: number): void {
+    this.#resize(file, bytes);
+    if (bytes === 0) return;
+    this.#debt = DEBT.max;
+    this.#queued.add(file);
+    this.#loading ??= this.#load([file]);
+  }
+
+  remove(file: string): void {
+    this.#resize(file, 0);
+    this.#sizes.delete(file);
+    this.#queued.delete(file);
+  }
+
+  countRead(): void {
+    if (this.#debt > 0) this.#debt -= 1;
+  }
+
+  /** True while so many reads wait for the disk that prefetching is worth its cost. */
+  isCold(): boolean {
+    const nowMs = this.#probe.now();
+    if (nowMs - this.#sampledMs >= SAMPLE_MS) this.#sample(nowMs);
+    return this.#debt > DEBT.cold;
+  }
+
+  #sample(nowMs: number): void {
+    const faults = this.#probe.faults();
+    const added = nowMs - this.#sampledMs > PAUSE_MS ? DEBT.max : READS_PER_FAULT * (faults - this.#faults);
+    this.#debt = Math.min(DEBT.max, this.#debt + added);
+    [this.#faults, this.#sampledMs] = [faults, nowMs];
+    if (this.#loading !== undefined || !this.#isReloadDue()) return;
+    this.#loading = this.#load([...this.#sizes.keys()], true);
+  }
+
+  #isReloadDue(): boolean {
+    return (this.#faults - this.#faultsAtLoad) * RELOAD_BYTES_PER_FAULT > Math.max(CHUNK_BYTES, this.#totalBytes);
+  }
+
+  /** Files grow, so this first measures them again. It reads one chunk at a time, which leaves the disk to the log. */
+  async #load(measured: readonly string[], isReload = false): Promise<void> {
+    await Promise.all(measured.map((file) => this.#measure(file).catch(() => {})));
+    if (isReload && this.#isReloadDue()) for (const file of this.#sizes.keys()) this.#queued.add(file);
+    if (this.#queued.size > 0) {
+      const limitBytes = MEMORY_SHARE * this.#probe.availableBytes();
+      const buffer = Buffer.allocUnsafeSlow(CHUNK_BYTES);
+      for (const file of this.#queued) {
+        // Further files may be opened meanwhile, as at the start of a host.
+        const isWanted = (): boolean => this.#queued.has(file) && this.#totalBytes <= limitBytes;
+        if (isWanted()) await readWhile(file, buffer, isWanted).catch(() => {});
+        this.#queued.delete(file);
+      }
+      this.#faultsAtLoad = this.#probe.faults();
+    }
+    this.#loading = undefined;
+  }
+
+  async #measure(file: string): Promise<void> {
+    const { size } = await stat(file);
+    if (this.#sizes.has(file)) this.#resize(file, size);
+  }
+
+  #resize(file: string, bytes: number): void {
+    this.#totalBytes += bytes - (this.#sizes.get(file) ?? 0);
+    this.#sizes.set(file, bytes);
+  }
+}
+
+async function readWhile(file: string, buffer: Buffer, isWanted: () => boolean): Promise<void> {
+  const handle = await open(file, "r");
+  try {
+    while (isWanted() && (await handle.read(buffer, 0, buffer.length)).bytesRead === buffer.length);
+  } finally {
+    await handle.close();
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * The layout of LMDB's pages, for the code that warms the page cache. The functions may throw on a damaged page.
+ *
+ *   page  u16 flags at 18, u16 twice the number of nodes at 20, from 24 the u16 offset of each node after this header
+ *   node  in a branch u48 child page. In a leaf u32 size of the value, u16 flags, u16 size of the key, key, and the value
+ *         or the u64 number of its first page
+ */
+
+export const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
+const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
+/** Offsets in the first two pages. The one with the higher transaction is valid. */
+export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
+export const MAGIC = 0xbeefc0de;
+const PAGE_NUMBER_BYTES = 6;
+export const DEPTH_MAX = 32;
+
+export interface LargeValue {
+  readonly first: number;
+  readonly bytes: number;
+}
+
+export interface Leaf {
+  readonly records: number;
+  /** The values that have pages of their own. */
+  readonly values: readonly LargeValue[];
+}
+
+export function newerMeta(first: Buffer, second: Buffer): Buffer {
+  return numberAt(first, META.transaction) > numberAt(second, META.transaction) ? first : second;
+}
+
+export function childrenOf(page: Buffer): number[] {
+  return nodesOf(page, PAGE.isBranch).map((node) => numberAt(page, node));
+}
+
+export function leafOf(page: Buffer): Leaf {
+  const nodes = nodesOf(page, PAGE.isLeaf);
+  return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
+}
+
+/** The child of a branch that covers this key. */
+export function findChild(page: Buffer, key: Buffer): number {
+  return numberAt(page, findNode(page, PAGE.isBranch, key));
+}
+
+/** Undefined if the leaf does not have the key, or holds its value itself. */
+export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefined {
+  const node = findNode(page, PAGE.isLeaf, key);
+  return compareWithNode(key, page, node) === 0 ? largeValueAt(page, node) : undefined;
+}
+
+/** The last node whose key is not above this one, or else the first node. The first node of a branch has no key. */
+function findNode(page: Buffer, kind: number, key: Buffer): number {
+  const nodes = nodesOf(page, kind);
+  let low = 0;
+  for (let high = nodes.length; high - low > 1; ) {
+    const middle = (low + high) >> 1;
+    if (compareWithNode(key, page, nodes[middle] ?? 0) < 0) high = middle;
+    else low = middle;
+  }
+  return nodes[low] ?? 0;
+}
+
+function compareWithNode(key: Buffer, page: Buffer, node: number): number {
+  return key.compare(page, node + NODE.header, endOfKey(page, node));
+}
+
+function largeValueAt(page: Buffer, node: number): LargeValue | undefined {
+  if ((page.readUInt16LE(node + NODE.flags) & NODE.hasOwnPages) === 0) return undefined;
+  return { first: numberAt(page, endOfKey(page, node)), bytes: page.readUInt32LE(node) };
+}
+
+function endOfKey(page: Buffer, node: number): number {
+  return node + NODE.header + page.readUInt16LE(node + NODE.keySize);
+}
+
+function nodesOf(page: Buffer, kind: number): number[] {
+  if ((page.readUInt16LE(PAGE.flags) & kind) === 0) throw new RangeError("a page is of another kind");
+  const nodes: number[] = [];
+  const end = PAGE.header + page.readUInt16LE(PAGE.nodes);
+  for (let at = PAGE.header; at < end; at += 2) nodes.push(PAGE.header + page.readUInt16LE(at));
+  return nodes;
+}
+
+export function numberAt(page: Buffer, offset: number): number {
+  return page.readUIntLE(offset, PAGE_NUMBER_BYTES);
+}
