@@ -30,8 +30,11 @@ const TAGS: ReadonlyMap<string, string> = new Map([
 const HOLE = "hole";
 /** The day, the time, a fraction of a second, and the hours and minutes of the zone, without which it would be the host's. */
 const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d)(?::?(\d\d))?)$/i;
-/** One extra level, because a line of an export wraps the state in a record. */
-const LEVELS_MAX = DEPTH_MAX + 1;
+/**
+ * A line of an export wraps a value in up to five levels, as in `collections.name.rows[0].value`. The limit of the value
+ * itself is checked when it is encoded.
+ */
+const LEVELS_MAX = DEPTH_MAX + 5;
 /** One level of a Map takes three in JSON: the tag, the list and the pair. */
 const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
 

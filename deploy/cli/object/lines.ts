@@ -8,8 +8,8 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
 
-/** One byte of a state or row takes up to 20 characters of JSON, and a line has up to 1.25 MiB of them. */
-const LINE_CHARS_MAX = 32 * LIMITS.objectStateBytesMax;
+/** One byte of a value takes up to 22 characters of JSON. A state with a page of rows and one of timers has under 2 MiB. */
+const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
 const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
 const ONE_PER_LINE = `expected one object on each line, as jq -c 'if type == "array" then .[] else . end' writes them`;
 
