@@ -14,9 +14,11 @@ import type { Row } from "./collection.js";
 import { countOf } from "./collection.js";
 import { LAST_ROWS_MAX } from "./cursor.js";
 import { checkKey } from "./define.js";
+import { parseBacklogRequest } from "./feed-backlog.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
 import type { Followed, FollowedPage, PageRequest } from "./follow.js";
+import type { ImportId, ImportMode, ImportState, PageResult } from "./imports.js";
 import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
@@ -118,6 +120,8 @@ export type CollectionSizes = readonly (readonly [name: string, size: number])[]
 
 /** Among these sizes, the name of the number of unfinished effects. No collection can have it. */
 export const EFFECTS = "";
+/** The same for the number of awaited replies. */
+export const REPLIES = "\0";
 
 /** A record on its way to or from a shard. */
 export type EncodedRecord = Omit<
@@ -127,6 +131,8 @@ export type EncodedRecord = Omit<
   /** The first page of its timers. */
   readonly timers?: readonly EncodedTimer[];
   readonly hasMoreTimers?: true;
+  /** In an import: the number of pages that `setTimers` adds afterwards. */
+  readonly missingPages?: number;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
   /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
@@ -253,6 +259,8 @@ export interface ObjectShardStatus {
   readonly timers?: number;
   /** Effects that wait or run, or whose `done` or `failed` has not run. Absent if there are none. */
   readonly effects?: number;
+  /** Objects whose imported timers, alarm and expiry wait until their import has finished. Absent if there are none. */
+  readonly heldObjects?: number;
   /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */
   readonly isPaused?: true;
   /** Set while a split keeps the shard from taking calls. */
@@ -487,6 +495,8 @@ export interface ClosedTarget {
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
+  /** Needs feature level 8. */
+  readonly mode?: ImportMode | undefined;
 }
 
 /** What clients, the gRPC service and hosts know of an operation. */
@@ -494,7 +504,7 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   /** The role that the caller needs. Only an operation that passes `authorize` or tells nothing may have role data. */
   readonly role: "data" | "operate" | "admin";
   /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
-  readonly level?: 3 | 4 | 7;
+  readonly level?: 3 | 4 | 7 | 8;
   /** A web server may send it in the name of a user. It must pass `authorize`. */
   readonly isOpenToBrowsers?: true;
   /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
@@ -603,8 +613,26 @@ export const OPERATIONS = {
       withStamps: given["withStamps"] === true,
     })),
   }),
-  /** Resolves to the number of objects that were written. */
-  import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),
+  import: operation<ImportPage, PageResult>({ role: "admin", parse: fields(importPageOf) }),
+  /** Resolves to undefined below feature level 8. Hosts before 0.8 lack this operation and the next three. */
+  importState: operation<ImportId, ImportState | undefined>({ role: "admin", parse: fields(importIdOf) }),
+  /** An empty `progress` deletes the note. */
+  noteImport: operation<ImportId & Pick<ImportState, "progress">, undefined>({
+    role: "admin",
+    level: 8,
+    parse: fields((given) => ({ ...importIdOf(given), progress: progressOf(given["progress"]) })),
+  }),
+  /** Lists the objects that imports hold. An empty page is the last. */
+  heldObjects: operation<After<ObjectName>, readonly ObjectName[]>({
+    role: "admin",
+    parse: fields(({ after }) => ({ after: isPlain(after) ? objectNameOf(after) : undefined })),
+  }),
+  /** Resolves to those of the objects that are still held, because one step releases only so many timers. */
+  releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
+    role: "admin",
+    level: 8,
+    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
+  }),
   /**
    * Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. Resolves to true for a record with
    * `ifRevision`, which hosts before 0.7 would ignore.
@@ -612,13 +640,14 @@ export const OPERATIONS = {
   checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
   /** What an import would replace. Hosts before 0.4 lack it. */
   sizes: operation<
-    { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean },
+    { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean; readonly withReplies?: boolean },
     readonly CollectionSizes[]
   >({
     role: "admin",
-    parse: fields(({ objects, withEffects }) => ({
+    parse: fields(({ objects, withEffects, withReplies }) => ({
       objects: pageOf(objects).map((one) => objectNameOf(Object(one))),
       withEffects: withEffects === true,
+      withReplies: withReplies === true,
     })),
   }),
   /**
@@ -647,14 +676,23 @@ export const OPERATIONS = {
       rows: list(rows, `the rows of ${nameOf(collection)}`),
     })),
   }),
-  /** Adds timers to an object that an import has written. Without `key` it only checks them. */
+  /**
+   * Adds timers to an object that an import has written. Without `key` it only checks them. `missingPages` is the number of
+   * pages after this one. With it the timers are held, and are ignored unless they are the next page of a held object.
+   */
   setTimers: operation<
-    { readonly type: string; readonly key?: string | undefined; readonly timers: readonly EncodedTimer[] },
+    {
+      readonly type: string;
+      readonly key?: string | undefined;
+      readonly timers: readonly EncodedTimer[];
+      readonly missingPages?: number | undefined;
+    },
     undefined
   >({
     role: "admin",
     level: 3,
-    parse: fields(({ type, key, timers }) => ({
+    parse: fields(({ type, key, timers, missingPages }) => ({
+      missingPages: missingPages === undefined ? undefined : countOf(missingPages, "missingPages"),
       type: nameOf(type),
       key: text(key),
       timers: list(timers, `the timers of ${nameOf(type)}`),
@@ -666,7 +704,8 @@ export const OPERATIONS = {
   /** The next page of the change feed. A watch of this name takes a position, and tells when there is a further page. */
   changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
     role: "admin",
-    parse: fields(({ position, firstSlot, lastSlot, types, asRecords }) => ({
+    parse: fields(({ position, firstSlot, lastSlot, types, asRecords, ...others }) => ({
+      ...parseBacklogRequest(others),
       position: position instanceof Uint8Array ? position : undefined,
       firstSlot: countOf(firstSlot, "firstSlot"),
       lastSlot: countOf(lastSlot, "lastSlot"),
@@ -764,8 +803,22 @@ function pageOf<Item>(given: unknown): readonly Item[] {
   return records;
 }
 
-function importPageOf({ records, replace }: Plain): ImportPage {
-  return { records: pageOf(records), replace: replace === true };
+function importPageOf({ records, replace, mode }: Plain): ImportPage {
+  return {
+    records: pageOf(records),
+    replace: replace === true,
+    mode: isPlain(mode) ? { holdsAll: mode["holdsAll"] === true, keepWork: mode["keepWork"] === true } : undefined,
+  };
+}
+
+function importIdOf({ key, checksum }: Plain): ImportId {
+  checkKey(key);
+  return { key, checksum: countOf(checksum, "the checksum of an import") };
+}
+
+function progressOf(given: unknown): string {
+  if (typeof given === "string" && /^[ -~]{0,64}$/.test(given)) return given;
+  throw invalid("the progress of an import must be a string of at most 64 ASCII characters");
 }
 
 function repairOf(given: Plain): TaskRepair {

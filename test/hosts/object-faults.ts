@@ -14,7 +14,7 @@ export const HOST_FAULTS = [
   "release",
   "rollback",
 ] as const;
-/** object-run.ts carries out the last four. With `feed` the change log is on, and has readers. */
+/** object-run.ts carries out the last six. With `feed` the change log is on, and has readers. */
 export const OBJECT_FAULTS = [
   ...HOST_FAULTS,
   "clock",
@@ -24,6 +24,8 @@ export const OBJECT_FAULTS = [
   "backup",
   "import",
   "feed",
+  "recovery",
+  "correction",
 ] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
 
@@ -34,7 +36,7 @@ const BRIEF: readonly ObjectFault[] = ["crash", "isolate", "transfer", "killedSt
 /** Faults that count as another one in pairs. */
 const ALIKE: Partial<Record<ObjectFault, ObjectFault>> = { crashAll: "crash", killedStop: "crash", cutOff: "isolate" };
 const FEATURES = OBJECT_FAULTS.filter(
-  (one) => !(one in ALIKE) && !["transfer", "rollingRestart", "feed"].includes(one),
+  (one) => !(one in ALIKE) && !["transfer", "rollingRestart", "feed", "recovery", "correction"].includes(one),
 );
 export const PAIRS: readonly string[] = FEATURES.flatMap((a, at) => FEATURES.slice(at + 1).map((b) => `${a} + ${b}`));
 

@@ -3,7 +3,8 @@
  * effects, timers and expiry, tallies.ts for calls, reads and messages, and tills.ts for versions and payments. Their
  * clients call while the seed's faults strike. Then comes a phase without faults, and then the checks.
  *
- * With the fault `feed`, feed-readers.ts adds a fourth type and the readers of the change feed.
+ * With the fault `feed`, feed-readers.ts adds a fourth type and the readers of the change feed. With `recovery` or
+ * `correction`, import-clients.ts adds a fifth type and those imports.
  *
  * Odd seeds keep their objects on disk. Besides the invariants of the types: when all objects are removed and all times of
  * retention have passed, no shard holds more than `EMPTY_BYTES`.
@@ -22,6 +23,7 @@ import { ErrandClients } from "./errand-clients.js";
 import type { Situation } from "./errand-history.js";
 import { Errands } from "./errands.js";
 import { FeedReaders, type FeedSituation } from "./feed-readers.js";
+import { ImportClients, type ImportSituation, Purses } from "./import-clients.js";
 import { HOST_FAULTS, OBJECT_FAULTS, type ObjectFault, ObjectFaults, pairsOf } from "./object-faults.js";
 import { type Backup, backUp, restore } from "./sim-backups.js";
 import { SimObjects } from "./sim-objects.js";
@@ -37,8 +39,9 @@ export const STRIKES = 4;
 const FINISH_MS = [0, 100, 30, 300, 100];
 /** The head of a snapshot, the declarations of indexes, and the last answer. */
 const EMPTY_BYTES = 1_500;
-/** Tests and planted bugs rely on what the seeds up to this one do, so these draw no `feed`. */
+/** Tests and planted bugs rely on what the seeds up to this one do, so these draw none of `LATER_FAULTS`. */
 const FIXED_SEEDS = 100;
+const LATER_FAULTS: readonly ObjectFault[] = ["feed", "recovery", "correction"];
 
 export interface ObjectRunOptions {
   readonly seed: number;
@@ -49,21 +52,21 @@ export interface ObjectRunOptions {
 }
 
 export interface ObjectRunResult extends ClusterRun {
-  readonly situations: readonly (Situation | FeedSituation)[];
+  readonly situations: readonly (Situation | FeedSituation | ImportSituation)[];
   /** Each meeting of two features, as in "crash + split". */
   readonly pairs: readonly string[];
 }
 
 /** Every fifth seed has only planned stops, so there the count of attempts is exact. */
 function faultsOf(seed: number): readonly ObjectFault[] {
-  const feed = seed > FIXED_SEEDS && seed % 7 !== 0 ? ["feed" as const] : [];
+  const later = seed > FIXED_SEEDS ? LATER_FAULTS.filter((fault) => fault !== "feed" || seed % 7 !== 0) : [];
   // Without restarts, long attempts outlast their lease on hosts that no longer lead.
-  if (seed % 5 === 0) return [...(seed % 15 === 0 ? [] : ["rollingRestart" as const]), "transfer", "split", ...feed];
+  if (seed % 5 === 0) return [...(seed % 15 === 0 ? [] : ["rollingRestart" as const]), "transfer", "split", ...later];
   const random = seededRandom(seed);
   const drawn = OBJECT_FAULTS.map((fault) => ({ fault, at: random.next() })).filter(
-    ({ fault, at }) => at < 0.6 && fault !== "feed",
+    ({ fault, at }) => at < 0.6 && !LATER_FAULTS.includes(fault),
   );
-  return [...drawn.sort((a, b) => a.at - b.at).map(({ fault }) => fault), ...feed];
+  return [...drawn.sort((a, b) => a.at - b.at).map(({ fault }) => fault), ...later];
 }
 
 export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunResult> {
@@ -72,7 +75,7 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
   let clients = 0;
   mock.method(crypto, "randomUUID", () => `00000000-0000-4000-8000-${String(++clients).padStart(12, "0")}`);
   const storage = seed % 2 === 1 ? "disk" : "memory";
-  const parts = { errands: new Errands(), tills: new Tills(), splits: new SimSplits() };
+  const parts = { errands: new Errands(), tills: new Tills(), purses: new Purses(), splits: new SimSplits() };
   const objects = await SimObjects.open(
     seed,
     (process) => [
@@ -80,6 +83,7 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
       Tally,
       parts.tills.definitionOf(process.version, process.env),
       ...(faults.includes("feed") ? [Shelf] : []),
+      ...(hasPurses(faults) ? [parts.purses.definitionOn(process.env)] : []),
     ],
     { storage, effectsFinishMs: FINISH_MS[(seed >> 1) % FINISH_MS.length] ?? 0, keyspace: parts.splits.attach },
   );
@@ -105,6 +109,10 @@ export async function objectRun(options: ObjectRunOptions): Promise<ObjectRunRes
   };
 }
 
+function hasPurses(faults: readonly ObjectFault[]): boolean {
+  return faults.includes("recovery") || faults.includes("correction");
+}
+
 export function counted(names: readonly string[]): string[] {
   return [...new Set(names)].sort().map((name) => `${names.filter((one) => one === name).length} × ${name}`);
 }
@@ -113,18 +121,20 @@ interface Parts {
   readonly objects: SimObjects;
   readonly errands: Errands;
   readonly tills: Tills;
+  readonly purses: Purses;
   readonly splits: SimSplits;
 }
 
 class Run {
-  readonly situations: (Situation | FeedSituation)[] = [];
+  readonly situations: (Situation | FeedSituation | ImportSituation)[] = [];
   readonly nemesis: ObjectFaults;
   feed: FeedReaders | undefined;
   readonly #parts: Parts;
   readonly #errands: ErrandClients;
   readonly #tallies: TallyClients;
   readonly #tills: TillClients;
-  readonly #count = (one: Situation | FeedSituation): void => void this.situations.push(one);
+  #imports: ImportClients | undefined;
+  readonly #count = (one: Situation | FeedSituation | ImportSituation): void => void this.situations.push(one);
   /** The calls whose outcome must be known. None is open during a downtime, in which it would expire. */
   readonly #open = new Set<Promise<unknown>>();
   #isDown = false;
@@ -155,6 +165,9 @@ class Run {
     const { objects, errands, splits } = this.#parts;
     const { world } = objects.cluster;
     await world.when("the feature level", () => objects.machines().every(({ level }) => level === FEATURE_LEVEL));
+    if (hasPurses(faults)) this.#imports = new ImportClients(objects, this.#parts.purses, splits.registry, this.#count);
+    // The first recovery finds the keyspace empty, and is killed after its first page.
+    if (this.#imports !== undefined && faults.includes("recovery")) await world.until(this.#imports.recover(2));
     await world.until(this.#tills.begin());
     if (faults.includes("feed")) this.feed = new FeedReaders(objects, splits.registry, this.#count);
     if (this.feed !== undefined) await world.until(this.feed.begin());
@@ -164,6 +177,7 @@ class Run {
     errands.isTroubled = false;
     await world.until(this.nemesis.end(faults.includes("crash") && world.random.int(2) === 0));
     await world.until(this.#tallies.finish());
+    if (this.#imports !== undefined) await world.until(this.#imports.finish());
     // Timers become due, and what runs twice gets the time to do so.
     for (const ms of [2_000, 4_000]) {
       await world.run(ms);
@@ -176,6 +190,7 @@ class Run {
     checkErrands({ ...history, ...(await world.until(this.#errands.readAll())), nowMs: world.wallClockMs });
     if (this.feed !== undefined) await world.until(this.feed.check());
     await world.until(Promise.all([this.#tallies.check(), this.#tills.check()]));
+    if (this.#imports !== undefined) await world.until(this.#imports.check());
     await this.#checkRestore();
     await world.until(this.#checkEmptied());
     await objects.cluster.close();
@@ -187,9 +202,17 @@ class Run {
     const { nemesis } = this;
     const ofHosts = faults.filter((fault) => HOST_FAULTS.some((one) => one === fault));
     const running = (): boolean => this.#isRunning;
-    const beside = (fault: ObjectFault): Promise<void> => {
+    const beside = (fault: ObjectFault): Promise<unknown> => {
       if (fault === "split") return splits.splitWhile(running, nemesis.incidents);
       if (fault === "feed") return this.#repeat(300, () => this.#certain(async () => await this.feed?.call()));
+      if (fault === "recovery")
+        return this.#repeat(1_500, () => this.#certain(async () => await this.#imports?.recover()));
+      if (fault === "correction") {
+        return Promise.all([
+          this.#repeat(400, () => this.#certain(async () => await this.#imports?.call())),
+          this.#repeat(1_500, () => this.#certain(async () => await this.#imports?.correct())),
+        ]);
+      }
       if (fault === "backup") return this.#repeat(3_000, () => nemesis.record(fault, () => this.#backUp()));
       if (fault === "import")
         return this.#repeat(2_000, () => this.#certain(() => nemesis.record(fault, () => this.#tills.replace())));
@@ -244,6 +267,7 @@ class Run {
       errands.definitionOn({ env, isStopping: () => false }),
       Tally,
       Shelf,
+      new Purses().definitionOn(env),
       tills.definitionOf(version, env),
     ]);
     await checkMessages((key) => read("tally", key, "all"));
@@ -260,7 +284,7 @@ class Run {
       let key = 0;
       while (shardIn(ranges, `${key}`) !== shardId) key += 1;
       await objects.send({ ...objects.callOf(`${key}`, "echo", [0]), type: "till" });
-      for (const type of ["errand", "tally", "till"])
+      for (const type of ["errand", "tally", "till", ...(this.#imports === undefined ? [] : ["purse"])])
         await objects.operate(shardId, "amend", { action: "remove", type, dryRun: false });
     }
     await objects.pause(500);

@@ -54,7 +54,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "import-drops-effects",
-    file: "nodehost/objects/admin/shard-operations.ts",
+    file: "nodehost/objects/admin/import.ts",
     find: '!shardSupports(replica.machine.level, "replacedEffects")',
     replace: "replica.machine.level > 0",
     invariant: "a payment has no `done`, and is not listed",

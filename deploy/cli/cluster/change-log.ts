@@ -1,4 +1,5 @@
 /** `--change-log` of `serve` on several machines. */
+import type { FeedClient } from "../../../nodehost/objects.js";
 import { connect } from "../../../nodehost/objects.js";
 import type { ClientAccess } from "../../../shared/access/index.js";
 import { MasterClient } from "../../../shared/client/index.js";
@@ -27,7 +28,7 @@ export async function applyChangeLog(
   for (let said = ""; !signal.aborted; await sleep(RETRY_MS, signal)) {
     try {
       const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
-      const client = await connect(addresses, { ...access, keyspace: MAIN });
+      const client = (await connect(addresses, { ...access, keyspace: MAIN })) as Required<FeedClient>;
       const bytesMax = await client.setChangeLog(bound).finally(() => client.close());
       logger.info({ bytesMax }, `the change log of keyspace ${MAIN} is ${bytesMax === 0 ? "off" : "on"}`);
       break;

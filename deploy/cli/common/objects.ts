@@ -8,7 +8,7 @@ import { escaped } from "./escape.js";
 export async function withKeyspace<T>(
   call: Call,
   keyspace: string,
-  use: (client: FeedClient) => Promise<T>,
+  use: (client: Required<FeedClient>) => Promise<T>,
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
   // The masters refuse an unknown name at once, while `connect` would wait for it.
@@ -16,7 +16,7 @@ export async function withKeyspace<T>(
   const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
   const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
   try {
-    return await use(client);
+    return await use(client as Required<FeedClient>);
   } finally {
     client.close();
   }
@@ -88,6 +88,12 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   const timers = sum(shards.map((shard) => shard.timers ?? 0));
   const effects = sum(shards.map((shard) => shard.effects ?? 0));
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
+  const held = sum(shards.map((shard) => shard.heldObjects ?? 0));
+  if (held > 0) {
+    lines.push(
+      `an import holds back the timers, alarms and expiries of ${held} objects: if it was interrupted, run it again`,
+    );
+  }
   const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
   if (givenUp > 0) lines.push(`effects given up: ${givenUp}`);
   for (const type of new Set(shards.flatMap(({ newer = {} }) => Object.keys(newer)))) {

@@ -5,7 +5,13 @@
  */
 
 import { crc32 } from "node:zlib";
-import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } from "../../../nodehost/objects.js";
+import {
+  type ImportCounts,
+  type ImportOptions,
+  type ObjectClient,
+  type ObjectRecord,
+  valueToJson,
+} from "../../../nodehost/objects.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
@@ -32,19 +38,26 @@ export class ImportFile {
 
   async importWith(
     client: Pick<ObjectClient, "import">,
-    { replace = false, dryRun = false }: { readonly replace?: boolean; readonly dryRun?: boolean },
-    onWarning: (text: string) => void,
+    { replace = false, keepWork = false, dryRun = false }: Pick<ImportOptions, "replace" | "keepWork" | "dryRun">,
+    warn: (text: string) => void,
+    onSkipped: NonNullable<ImportOptions["onSkipped"]>,
   ): Promise<ImportCounts> {
     const placeOf = (): string => `${this.#file}, line ${this.#number}`;
+    // The second pass repeats most warnings of the first.
+    const warned = new Set<string>();
+    const onWarning = (text: string): void => {
+      if (!warned.has(text)) warn(text);
+      warned.add(text);
+    };
+    const options = { replace, keepWork, placeOf, onWarning, onSkipped };
     try {
-      const counts = await client.import(this.#firstPass(), { dryRun: true, replace, placeOf, onWarning });
+      const counts = await client.import(this.#firstPass(), { ...options, dryRun: true });
       if (dryRun) return counts;
     } catch (error) {
       if (!isOpError(error) || error.reason !== "unknownRecordType") throw error;
       throw invalid(`${detailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`);
     }
-    // The first pass has given the warnings.
-    return await client.import(this.#secondPass(), { replace, placeOf, onWarning() {} });
+    return await client.import(this.#secondPass(), options);
   }
 
   async *#firstPass(): AsyncGenerator<ObjectRecord> {

@@ -29,6 +29,7 @@ export interface TransferFlags {
   readonly revisions?: boolean;
   readonly force?: boolean;
   readonly replace?: boolean;
+  readonly keepWork?: boolean;
   readonly dryRun?: boolean;
 }
 
@@ -158,19 +159,32 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
   );
   const { output } = call;
   const warn = (text: string): void => output.note(escaped(`warning: ${text}`));
+  const note = (what: string, { type, key }: ObjectName): void =>
+    output.note(escaped(`${what}: ${type} ${JSON.stringify(key)}`));
   const {
     imported,
     skipped,
     conflicts = [],
-  } = await withKeyspace(call, keyspace, (client) => source.importWith(client, flags, warn));
+    droppedWork = [],
+  } = await withKeyspace(call, keyspace, (client) =>
+    source.importWith(client, flags, warn, (object) => note("skipped", object)),
+  );
   const { checked, leftOut } = source;
   const exitCode = conflicts.length > 0 ? EXIT.failed : EXIT.ok;
   if (output.json) {
-    const counts = dryRun ? { dryRun, checked } : { imported, skipped, ...(conflicts.length > 0 && { conflicts }) };
+    const counts = dryRun
+      ? { dryRun, checked }
+      : {
+          imported,
+          skipped,
+          ...(conflicts.length > 0 && { conflicts }),
+          ...(droppedWork.length > 0 && { droppedWork }),
+        };
     output.object({ keyspace, file, ...counts, ...(flags.type !== undefined && { leftOut }) });
     return exitCode;
   }
   for (const { type, key } of conflicts) output.line(escaped(`not replaced: ${type} ${JSON.stringify(key)}`));
+  for (const object of droppedWork) note("dropped unfinished effects or awaited replies", object);
   const why = replace
     ? "were changed meanwhile, or stand twice in the file"
     : "exist already (--replace overwrites them)";
@@ -181,6 +195,8 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     conflicts.length > 0 &&
       `${conflicts.length} no longer have the revision in ifRevision: export and correct them again`,
     skipped > conflicts.length && `${skipped - conflicts.length} ${why}`,
+    droppedWork.length > 0 &&
+      `${droppedWork.length} have lost unfinished work (--keep-work keeps it in lines with ifRevision)`,
     leftOut > 0 && `${leftOut} of other types are left out`,
   ];
   output.line(parts.filter(Boolean).join("; "));

@@ -78,6 +78,7 @@ function addTransferVerbs(object: Command, run: Run): void {
     .command("import <keyspace> <file>")
     .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
     .option("--replace", "overwrite objects that exist")
+    .option("--keep-work", "lines with ifRevision keep the unfinished effects and awaited replies of their objects")
     .option("--type <names>", "only the objects of these types, separated by commas")
     .option("--dry-run", "check every line, and write nothing")
     .action((name: string, file: string, flags: TransferFlags) =>
@@ -89,8 +90,9 @@ function addTransferVerbs(object: Command, run: Run): void {
     .option("--to <directory>", "keep an archive there for export --at; the same command continues it")
     .option(
       "--keep <duration>",
-      "delete what the archive does not need to go back this far, such as 7d (default: keep all)",
+      "delete what the archive does not need to go back this far, such as 7d or 4w (default: keep all)",
     )
+    .option("--http-address <host:port>", "with --to: serve the age of the last mark at /metrics, for Prometheus")
     .option("--after <cursor>", "without --to: continue after this cursor")
     .action((name: string, flags: ChangesFlags) =>
       run(async (call) => (await import("../object/changes.js")).followChanges(call, name, flags))(),

@@ -8,9 +8,10 @@ import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/obje
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 import { CHANGES } from "../state/change-log.js";
 import { LEFT_OUT } from "../state/data-changes.js";
+import { ASKS, HELD_OBJECTS, IMPORTS, objectKeyIn } from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
 import { readRefs } from "../state/stored-object.js";
-import { TIMERS } from "../state/timer-rows.js";
+import { HELD_TIMERS, TIMERS } from "../state/timer-rows.js";
 
 /** Length of the start of an index. */
 const START_CHARS = NUMBER_CHARS + 1;
@@ -69,7 +70,7 @@ export class ChildRows {
   keepsRow(r: ValueReader): boolean {
     if (!r.skips(this.#prefix)) this.#prefix = r.text();
     const prefix = this.#prefix;
-    if (prefix === "rows" || prefix === TIMERS || prefix === "due") {
+    if (prefix === "rows" || prefix === TIMERS || prefix === "due" || prefix === HELD_TIMERS || prefix === ASKS) {
       r.varint();
       if (prefix === "due") readNumber(r);
       return !this.#isForeign(readNumber(r));
@@ -78,6 +79,9 @@ export class ChildRows {
     switch (prefix) {
       case "entries":
         return this.#keepsEntry(key);
+      case HELD_OBJECTS:
+      case IMPORTS:
+        return this.#has(slotOf(objectKeyIn(key)));
       // Staged rows do not name their object. The child that does not get it discards them as abandoned.
       case "staged":
       case "garbage":

@@ -2,6 +2,8 @@
 import { crc32 } from "node:zlib";
 import { revisionText } from "../../../shared/objects/revision.js";
 import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import { countTimers } from "../state/apply-import.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Stored } from "../state/stored-object.js";
 import { timerPage } from "./timer-transfer.js";
@@ -17,7 +19,9 @@ export function revisionOf(
   state = encodeWith(stored.state, "state", EXACT),
 ): string {
   const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);
-  const timers = timerPage(machine, stored, {}).timers.map(({ name }) => name);
+  const page = timerPage(machine, stored, {});
+  const timers: (string | number)[] = page.timers.map(({ name }) => name);
+  if (page.hasMore && shardSupports(machine.level, "importRules")) timers.push(countTimers(machine, stored));
   const hasAlarm = machine.tasks.alarmOf(stored.type, stored.key) !== undefined;
   const parts = JSON.stringify([lineage, stored.version, collections ?? [], timers, hasAlarm]);
   return revisionText(stored.revision, crc32(parts, crc32(state)));

@@ -5,77 +5,51 @@
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type Delay,
   EFFECTS,
   type EncodedRecord,
   type ExportPage,
   type FailingTask,
-  type ImportPage,
   type ObjectShardStatus,
   OPERATIONS,
   type OperationName,
   type OperationSpec,
   type Operations,
   PAGE,
+  REPLIES,
   sizeOfParts,
 } from "../../../shared/objects/operations.js";
-import { shown } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { isConditional } from "../../../shared/objects/revision.js";
-import {
-  decodeValue,
-  EXACT,
-  encodeValue,
-  encodeWith,
-  isExactAt,
-  isPlain,
-  type Plain,
-  PORTABLE,
-} from "../../../shared/objects/value.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { EXACT, encodeValue, encodeWith } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failure, stateOf, tooOld } from "../run/application.js";
-import { alarmOf } from "../run/context.js";
-import { declarationOf, versionsOfTypes } from "../run/declarations.js";
+import type { Application } from "../run/application.js";
+import { versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
 import { checkStillRuns, mayRun, type Work } from "../run/gate.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { bindingOf, checkId, storedResult } from "../state/answers.js";
-import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
+import { countAwaitedReplies } from "../state/apply-import.js";
 import { holdEntry } from "../state/entry.js";
-import { replaceEntry } from "../state/given-up.js";
 import { type Hold, HoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
-import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/shard-state.js";
 import { isInherited } from "../state/split.js";
-import type { Stored } from "../state/stored-object.js";
-import { awaitsVersion, isStopped, objectOf, type Task } from "../state/task-store.js";
+import { awaitsVersion, isStopped, type Task } from "../state/task-store.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { takeAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { readChanges, setChangeLog } from "./feed.js";
+import { checkRecords, importRecords, noteImport, readImportState, releaseObjects, setTimers } from "./import.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { revisionOf } from "./revision.js";
-import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
+import { exportedCollections, exportedRows, sizesOf, stageRows } from "./row-transfer.js";
 import { freeze, retire, thaw } from "./split-orders.js";
 import { repairTasks } from "./task-repair.js";
-import {
-  alarmFields,
-  exportedTime,
-  importedAlarmProvenance,
-  importedTimers,
-  setTimers,
-  timerPage,
-} from "./timer-transfer.js";
+import { alarmFields, exportedTime, timerPage } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
 export interface Operated {
@@ -121,8 +95,6 @@ type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: 
 type Handled = Exclude<OperationName, "caller" | "inside">;
 
 const FAILING_MAX = 100;
-/** No object has this revision, so an outcome with it never fits. */
-const NO_REVISION = Number.MAX_SAFE_INTEGER;
 const PREFETCHED_OBJECTS = 64;
 
 const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
@@ -168,26 +140,26 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
       timerPage(machine, machine.find(type, key), { after, withStamps }),
   },
   import: { work: "shardOperation", run: importRecords },
-  checkImport: {
+  checkImport: { work: "shardOperation", run: checkRecords },
+  importState: { work: "shardOperation", run: readImportState },
+  noteImport: { work: "shardOperation", run: noteImport },
+  heldObjects: {
     work: "shardOperation",
-    async run(page, request) {
-      await outcomesOf(page, request);
-      return page.records.some(isConditional) || undefined;
-    },
+    run: ({ after }, { machine }) => machine.data.imports.listHeld(after, PAGE.records),
   },
+  releaseObjects: { work: "shardOperation", run: releaseObjects },
   sizes: {
     work: "shardOperation",
-    run: ({ objects, withEffects }, { machine }) =>
+    run: ({ objects, withEffects, withReplies }, { machine }) =>
       objects.map((object) => {
-        const sizes = sizesOf(machine.find(object.type, object.key));
-        return withEffects === true ? [...sizes, [EFFECTS, machine.effectsOf(object).length]] : sizes;
+        const sizes = [...sizesOf(machine.find(object.type, object.key))];
+        if (withEffects === true) sizes.push([EFFECTS, machine.effectsOf(object).length]);
+        if (withReplies === true) sizes.push([REPLIES, countAwaitedReplies(machine, object)]);
+        return sizes;
       }),
   },
   stage: { work: "shardOperation", run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
-  setTimers: {
-    work: "objectOperation",
-    run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
-  },
+  setTimers: { work: "objectOperation", run: setTimers },
   changeLog: { work: "shardOperation", run: setChangeLog },
   changes: { work: "shardOperation", run: readChanges },
   hold: { work: "control", run: (hold, request) => commitHold(hold, HoldState.Active, request) },
@@ -262,90 +234,6 @@ async function commitHold(
   await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), options.timeoutMs);
 }
 
-/** Checks the records of a page in order, and returns what writes them. */
-async function outcomesOf({ records, replace }: ImportPage, request: Request): Promise<Outcome[]> {
-  const { replica, options } = request;
-  const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
-  // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
-  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts)) await demandLevel(replica, options);
-  if (records.some(isConditional)) {
-    if (!shardSupports(replica.machine.level, "ifRevision"))
-      throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
-    if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
-  }
-  return records.map((record) => outcomeOf(request, record, replace));
-}
-
-async function importRecords(page: ImportPage, request: Request): Promise<number> {
-  const { replica, machine, options } = request;
-  const outcomes = await outcomesOf(page, request);
-  const written = Number(await importPage(outcomes, request, page.records.some(isConditional)));
-  // The rows of an object that was skipped.
-  const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
-  if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
-  return written;
-}
-
-/**
- * Resolves to the number of objects that were written. With a call id the entry also stores an answer, so that a
- * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
- */
-async function importPage(outcomes: readonly Outcome[], request: Request, hasCondition: boolean): Promise<unknown> {
-  const { replica, machine, call } = request;
-  const { id } = call;
-  if (id === undefined || outcomes.length > PAGE.records) {
-    return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
-  }
-  const now = shardTime(replica);
-  checkId(id);
-  checkNotTooFar(id, now);
-  const binding = bindingOf(call, id, now);
-  const stored = (): ObjectAnswer | undefined => {
-    const result = storedResult(machine.answers, { id, binding }, "import", now);
-    if (result instanceof OpError) throw result;
-    return result;
-  };
-  const known = stored();
-  if (known !== undefined) return decodeValue(known.value);
-  if (stagedOf(outcomes).some((staged) => machine.data.staged(staged.id)?.parts !== staged.parts)) {
-    throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
-  }
-  const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
-  const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
-  const answer = { kind: AnswerKind.Returned, code: "", value };
-  const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
-  const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
-  const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
-  const timeMs = replica.knowsTime() ? now : 0;
-  if (hasCondition) {
-    if (fitting.length === 0) return 0;
-    // The answer is stored only with the object. A marker would tell a repeat "written" even if a command came first.
-    const result = await commitImport(
-      encodeEntry(
-        timeMs,
-        fitting.map((outcome) => ({ ...outcome, calls })),
-      ),
-      request,
-    );
-    return result.value === 0 || stored() !== undefined ? 1 : 0;
-  }
-  const { data = [] } = await commitImport(encodeEntry(timeMs, [...outcomes, marker]), request);
-  const refused = [...data].filter((position) => position < outcomes.length).length;
-  const first = refused < data.length ? stored() : undefined;
-  return first === undefined ? outcomes.length - refused : decodeValue(first.value);
-}
-
-function commitImport(outcomes: Uint8Array, { replica, application, options }: Request): Promise<Result> {
-  if (!shardSupports(replica.machine.level, "replacedEffects")) return commit(replica, outcomes, options.timeoutMs);
-  const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
-  const error = application.failures.textOfTask(failure("an import has replaced its object"), timeMs);
-  return commit(replica, replaceEntry({ timeMs, reason: "replaced", error }, outcomes), options.timeoutMs);
-}
-
-function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {
-  return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
-}
-
 function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes" | "newer"> {
   const { rows } = machine.data.rowCounts();
   const [indexes, newer] = [indexStatusOf(machine), machine.newerObjects()];
@@ -372,6 +260,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     messages: tasks.messages + outbox.all.size,
     ...(timers > 0 && { timers }),
     ...(tasks.effects > 0 && { effects: tasks.effects }),
+    ...(machine.data.imports.heldCount > 0 && { heldObjects: machine.data.imports.heldCount }),
     ...(isPaused(machine) && { isPaused: true }),
     ...(!mayRun("command", machine) && { isFrozen: true }),
     ...(log && { changeLog: { bytesMax: log.bytesMax, bytes: log.end - log.start, sinceMs: log.sinceMs } }),
@@ -465,104 +354,4 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
     if (collections.some(({ isLarge }) => isLarge)) bytes += PAGE.bytes;
   }
   return records;
-}
-
-/** With revision 0 the outcome fits only if the object does not exist. */
-function replacedRevision(
-  replica: ReplicaPort,
-  { type, key }: Pick<Stored, "type" | "key">,
-  ifRevision: unknown,
-  replace: boolean,
-): number {
-  if (ifRevision === undefined && !replace) return 0;
-  const stored = replica.machine.find(type, key);
-  if (ifRevision === undefined) return stored?.revision ?? 0;
-  return stored && revisionOf(replica.machine, replica.lineage(), stored) === ifRevision
-    ? stored.revision
-    : NO_REVISION;
-}
-
-function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome {
-  const { machine } = parts.replica;
-  const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
-  checkKey(key);
-  const name = typeof type === "string" ? type : shown(type);
-  const definition = machine.definitions.get(name);
-  const what = `${name} ${JSON.stringify(key)}`;
-  if (definition === undefined) {
-    const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(what) + known);
-  }
-  const { version = definition.version } = rest;
-  if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
-    throw invalid(`${what} has version ${shown(version)}, expected 1 to ${definition.version}, which the hosts have`);
-  }
-  const given = rest["exact"] ?? state;
-  const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
-  const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
-  if (bytes.length > LIMITS.objectStateBytesMax) {
-    throw new OpError(
-      "DL_ERR_PAYLOAD_TOO_BIG",
-      `${what} has ${bytes.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
-    );
-  }
-  const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
-  const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
-  const alarmMs = alarmOf(wakeAt, definition);
-  const stored = {
-    type: definition.name,
-    key,
-    state: value,
-    revision,
-    version,
-    size: 0,
-    refs: undefined,
-    hash: undefined,
-  };
-  const imported = { definition, level: machine.level, version };
-  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
-  const data = dataOf(parts, definition, stored, rest);
-  return {
-    type: definition.name,
-    key,
-    revision,
-    version,
-    calls: [],
-    tasks: [],
-    sent: [],
-    data,
-    taskChanges,
-    alarmMs,
-    alarmProvenance: alarmMs === null ? undefined : importedAlarmProvenance(imported, rest, alarmMs),
-    ...whole,
-  };
-}
-
-/**
- * The rows and index values of an imported object, which replace all that it had. A record with a version comes from an
- * export, where an index may have left it out already. So it is left out again instead of being refused.
- */
-function dataOf(
-  { replica: { machine }, application }: Operated,
-  definition: ObjectDefinition,
-  stored: Stored,
-  record: Plain,
-): DataChanges | undefined {
-  if (!shardSupports(machine.level, "collections")) return undefined;
-  const { type, key } = stored;
-  const refusal = tooOld(machine, definition);
-  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = importedCollections(definition, machine.level, record["collections"]);
-  const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
-  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
-  if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
-  const declaration = declarationOf(definition, machine.level);
-  const state = () => stateOf(stored, definition, machine.level);
-  const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
-  const reason = values.find((value) => value.startsWith(LEFT_OUT))?.slice(LEFT_OUT.length);
-  if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
-    throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
-  }
-  return { isReset: true, collections, indexed: { ...declaration, values } };
 }

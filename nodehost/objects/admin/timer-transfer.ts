@@ -1,8 +1,6 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
 import { checkProvenance } from "../../../shared/client/objects/timer-transfer.js";
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -17,9 +15,7 @@ import { checkLevel, isPlain, type Plain } from "../../../shared/objects/value.j
 import { shardSupports } from "../../../shared/types/features.js";
 import { timeOf, timerName } from "../run/context.js";
 import { readTaskError } from "../run/failures.js";
-import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
-import { encodeEntry, StateChange } from "../state/outcome.js";
 import { type Provenance, seedOfOldTimer } from "../state/provenance.js";
 import { baseVersionOf, type Stored } from "../state/stored-object.js";
 import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
@@ -28,8 +24,6 @@ import { awaitsVersion, type Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
 
 const PAGE_TIMERS = 1_000;
-/** A page does not fit if a command changes its object meanwhile. */
-const TRIES_MAX = 20;
 
 /** A timer that is due is a task. Undefined for the other kinds. */
 export function timerOfTask(task: Task): Timer | undefined {
@@ -141,26 +135,4 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
     checkLevel(args, `the arguments of a timer of ${type}`, level);
     return { kind: TaskKind.Timer, label, dueMs, name: command, args, provenance };
   });
-}
-
-/** Adds timers to an object that an import has written with its first ones. Without a key it only checks them. */
-export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?: number): Promise<void> {
-  const { machine } = replica;
-  const { key, timers } = fields;
-  const definition = machine.definitions.get(String(fields["type"]));
-  if (definition === undefined) {
-    const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(String(fields["type"])) + known);
-  }
-  const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
-  const taskChanges = importedTimers({ definition, level: machine.level, version }, timers);
-  if (typeof key !== "string") return;
-  const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
-  for (let tries = 0; tries < TRIES_MAX; tries++) {
-    const revision = machine.find(definition.name, key)?.revision ?? 0;
-    const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
-    if ((await commit(replica, encodeEntry(0, [outcome]), timeoutMs)).value === 0) return;
-  }
-  const what = `${definition.name} ${JSON.stringify(key)}`;
-  throw new OpError("DL_ERR_DROPPED", `commands keep changing ${what}, so its timers were not set: import it again`);
 }

@@ -52,6 +52,7 @@ export interface LedShards {
   unfilled: number;
   leftOut: number;
   newer: number;
+  held: number;
   alarms: number;
   messages: number;
   timers: number;
@@ -234,6 +235,7 @@ function noShards(): LedShards {
     unfilled: 0,
     leftOut: 0,
     newer: 0,
+    held: 0,
     alarms: 0,
     messages: 0,
     timers: 0,
@@ -254,6 +256,7 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.unfilled += figures.unfilled;
   led.leftOut += figures.leftOut;
   led.newer += figures.newer;
+  led.held += figures.held;
   led.alarms += figures.alarms;
   led.messages += figures.messages;
   led.timers += figures.timers;

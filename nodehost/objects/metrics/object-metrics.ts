@@ -22,6 +22,7 @@ const DATA_GAUGES = [
     "newer",
     "Objects that are refused because a newer version than the hosts' wrote them, by keyspace",
   ],
+  ["objects_held", "held", "Objects whose timers, alarm and expiry wait for an import to finish, by keyspace"],
   ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
   ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],
   ["object_effects_running", "runningEffects", "Attempts of effects that run, by keyspace"],

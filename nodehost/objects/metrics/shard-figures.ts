@@ -24,6 +24,8 @@ export interface ShardFigures {
   readonly leftOut: number;
   /** Objects that are refused because a newer version wrote them. */
   readonly newer: number;
+  /** Objects whose timers, alarm and expiry wait for the end of an import. */
+  readonly held: number;
   readonly alarms: number;
   readonly messages: number;
   readonly timers: number;
@@ -88,6 +90,7 @@ export class ShardGauge {
       unfilled,
       leftOut,
       newer: machine.newerObjects().reduce((sum, [, count]) => sum + count, 0),
+      held: machine.data.imports.heldCount,
       alarms: tasks.alarms,
       messages: tasks.messages + outbox.all.size,
       timers: machine.data.timers.count + tasks.timers,

@@ -103,7 +103,7 @@ export function workOf(task: Task): Work {
 
 /** Says why a call or message waits. */
 export function expiredText({ type, key }: ObjectName): string {
-  return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first`;
+  return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first, once no import holds them back`;
 }
 
 /** Returns an error text if a newer version has written the object, and that stops the work. */

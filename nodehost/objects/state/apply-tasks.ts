@@ -48,6 +48,8 @@ export interface TaskState {
   readonly outbox: Outbox;
   readonly givenUp: GivenUpEffects;
   readonly changeLog?: ChangeLog | undefined;
+  /** From feature level 8 on, so that an import can tell which objects await a reply. */
+  readonly countsAsks: boolean;
   /** The committed time of the shard. */
   readonly timeMs: number;
   readonly listener:
@@ -109,6 +111,9 @@ function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: 
 export function send(parts: TaskState, envelope: Envelope): void {
   const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
+  if (parts.countsAsks && withProvenance.kind === TaskKind.Ask && withProvenance.incarnation !== 0) {
+    parts.data.imports.countAsks(withProvenance.incarnation, 1);
+  }
   const numbered = parts.outbox.add(withProvenance, parts.timeMs);
   parts.listener?.onSent(numbered);
 }
@@ -118,6 +123,7 @@ export function receive(parts: TaskState, envelope: Envelope): void {
   if (envelope.kind === TaskKind.Reply) {
     const { incarnation } = envelope;
     if (incarnation === 0 || incarnationOf(parts, envelope) !== incarnation) return;
+    parts.data.imports.countAsks(incarnation, -1);
   }
   parts.tasks.add(envelope, parts.timeMs);
 }

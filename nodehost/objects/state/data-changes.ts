@@ -70,6 +70,8 @@ export interface Indexed extends Declaration {
 export interface DataChanges {
   /** The object was removed and made again, or replaced by an import. */
   readonly isReset: boolean;
+  /** A reset then removes only the collections. It is not encoded here, but in the rule of an import (apply-import.ts). */
+  readonly keepsIncarnation?: boolean;
   readonly collections: readonly CollectionChange[];
   readonly indexed: Indexed | undefined;
 }

@@ -33,6 +33,9 @@
  *   retire     (28)
  *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
  *   changeLog  (31) turns the change log on or off, or sets its bound: change-log.ts
+ *   import     (32) outcomes of an import, with rules for their timers and work: apply-import.ts, as are the next two
+ *   release    (33) lets the timers, alarms and expiries run that an import has held
+ *   progress   (34) notes how far an import has come
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -76,6 +79,9 @@ export const EntryKind = {
   Retire: 28,
   Replace: 30,
   ChangeLog: 31,
+  Import: 32,
+  Release: 33,
+  ImportProgress: 34,
 } as const;
 
 export const OUTCOME_KINDS: readonly number[] = [

@@ -35,7 +35,7 @@ export function expiryOf({ data, tasks }: Expiries, incarnation: number): Expiry
 
 /** False if no object can have expired. It allocates nothing while no timer is due. */
 export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
-  return tasks.timers > 0 || data.timers.hasDue(now);
+  return tasks.timers > 0 || data.timers.hasHeld || data.timers.hasDue(now);
 }
 
 /** Undefined unless the object has expired. Nothing expires in a paused copy, which is there to be read. */

@@ -27,6 +27,7 @@ import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { SlotCache } from "../table/slot-cache.js";
 import { Answers } from "./answers.js";
+import { applyImport, applyRelease } from "./apply-import.js";
 import {
   applyAttemptBatch,
   applyRepair,
@@ -315,6 +316,9 @@ export abstract class ShardMachine {
     TaskOutcomes: { needs: "timersAndEffects", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     AlarmOutcomes: { needs: "provenance", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     Replace: { needs: "replacedEffects", apply: (m, r) => m.#replace(r) },
+    Import: { needs: "importRules", apply: (m, r) => m.#import(r) },
+    Release: { needs: "importRules", isUpkeep: true, apply: (m, r) => applyRelease(m.#taskState(), r) },
+    ImportProgress: { needs: "importRules", apply: (m, r) => m.#data.imports.setProgress(r.text(), r.text()) },
 
     Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
     Envelopes: {
@@ -407,6 +411,10 @@ export abstract class ShardMachine {
     });
   }
 
+  #import(r: ValueReader): Result {
+    return { value: 0, data: applyImport(() => this.#taskState(), r, this.#perform, this.#applyOutcomes.bind(this)) };
+  }
+
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
     if (activeHold(this.#holds) !== undefined) return HELD;
     const state = this.#taskState();
@@ -485,6 +493,7 @@ export abstract class ShardMachine {
       outbox: this.#outbox,
       givenUp: this.#givenUp,
       changeLog: this.#changeLog,
+      countsAsks: shardSupports(this.#level, "importRules"),
       timeMs,
       listener: this.listener,
     };

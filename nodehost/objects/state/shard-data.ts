@@ -8,7 +8,8 @@
  *   indexes  type → IndexState, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → Staged: rows that an import has sent ahead of their object
  *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
- *   timers, due: timer-rows.ts
+ *   timers, due, held: timer-rows.ts
+ *   heldObjects, imports, asks: import-rows.ts
  *   changes: change-log.ts
  *   versions, census: version-counts.ts
  *   counters "ids" → the last number given out
@@ -42,6 +43,7 @@ import {
   type RowChange,
   type Stage,
 } from "./data-changes.js";
+import { ImportRows } from "./import-rows.js";
 import { IndexSets, type StoredIndex, startOfIndex } from "./index-sets.js";
 import {
   baseVersionOf,
@@ -110,6 +112,7 @@ export interface DataListener {
 export class ShardData {
   readonly tables: Tables;
   readonly timers: TimerRows;
+  readonly imports: ImportRows;
   readonly indexSets: IndexSets;
   readonly versionCounts: VersionCounts;
   readonly #objects: Table<Stored>;
@@ -126,6 +129,7 @@ export class ShardData {
     this.#objects = tables.objects;
     this.#rows = tables.rows;
     this.timers = new TimerRows(tables.rows);
+    this.imports = new ImportRows(tables.rows);
     this.#listener = listener;
     this.versionCounts = new VersionCounts(tables.objects, tables.rows);
     this.indexSets = new IndexSets({
@@ -234,11 +238,14 @@ export class ShardData {
     let incarnation = before?.refs?.incarnation ?? 0;
     if (data?.isReset === true) {
       for (const head of heads) this.#discard(head);
-      this.#end(incarnation);
       heads = [];
-      incarnation = 0;
+      this.imports.deleteHeld(after);
+      if (data.keepsIncarnation !== true) {
+        this.#end(incarnation);
+        incarnation = 0;
+      }
     }
-    const hasPast = this.#keepsVersions && before !== undefined && heads.length + incarnation > 0;
+    const hasPast = this.#keepsVersions && before !== undefined && !data?.isReset && heads.length + incarnation > 0;
     const base = hasPast ? baseVersionOf(before) : version;
     if (needsIncarnation && incarnation === 0) incarnation = this.#newId();
     for (const change of data?.collections ?? []) {
@@ -262,6 +269,7 @@ export class ShardData {
       this.versionCounts.move(stored, stored.version, 0);
     } else this.#index(stored, stored.refs?.entries ?? [], []);
     this.#end(stored.refs?.incarnation ?? 0);
+    this.imports.deleteHeld(stored);
     this.#objects.delete(stored.type, stored.key);
   }
 
@@ -349,6 +357,7 @@ export class ShardData {
     if (incarnation === 0) return;
     const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
     if (isLarge) this.#addGarbage(TIMERS, encodeNumber(incarnation));
+    this.imports.deleteAsks(incarnation);
     this.#listener.onEnded(incarnation);
   }
 

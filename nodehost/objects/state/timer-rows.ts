@@ -4,6 +4,7 @@
  *
  *   timers  incarnation of the object, name → varint time, message (entry.ts), possibly provenance (provenance.ts)
  *   due     time, incarnation, name → nothing
+ *   held    incarnation, time, name → nothing. A timer that an import holds has this row instead of the one under `due`
  */
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
@@ -13,6 +14,7 @@ import { type Provenance, readProvenance, writeProvenance } from "./provenance.j
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 export const TIMERS = "timers";
+export const HELD_TIMERS = "held";
 
 /** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
 export interface Timer extends Message {
@@ -29,9 +31,15 @@ export class TimerRows {
   /** No timer is due before this time. If it is exact, one is due at it. */
   #earliestMs = 0;
   #isExact = false;
+  #heldCount: number;
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
+    this.#heldCount = rows.counts().get(HELD_TIMERS) ?? 0;
+  }
+
+  get hasHeld(): boolean {
+    return this.#heldCount > 0;
   }
 
   /** With those of removed objects that are not freed yet. */
@@ -59,13 +67,40 @@ export class TimerRows {
 
   /** False only if there is no timer. It does not read the table. */
   get mayHaveAny(): boolean {
-    return this.#earliestMs !== Number.POSITIVE_INFINITY;
+    return this.#earliestMs !== Number.POSITIVE_INFINITY || this.hasHeld;
   }
 
   /** The timers of one object in the order of their names, after the one named `after`. */
   *of(incarnation: number, limit: number, after?: string): Iterable<Timer> {
     const range = under(encodeNumber(incarnation), { from: after === undefined ? "" : justAfter(after) });
     for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
+  }
+
+  labelsOf(incarnation: number): string[] {
+    const keys = this.#rows.keys(TIMERS, under(encodeNumber(incarnation), {}), Number.POSITIVE_INFINITY);
+    return keys.map((key) => key.slice(NUMBER_CHARS));
+  }
+
+  /** Keeps the timer from becoming due, until it is released or set again. */
+  hold(incarnation: number, label: string): void {
+    const timer = this.get(incarnation, label);
+    if (timer === undefined) return;
+    this.#rows.delete("due", encodeNumber(timer.dueMs) + encodeNumber(incarnation) + label);
+    this.#isExact = false;
+    if (this.#rows.set(HELD_TIMERS, heldKeyOf(timer), "")) this.#heldCount += 1;
+  }
+
+  /** Releases the earliest held timers of one object, and returns their times. */
+  release(incarnation: number, limit: number): number[] {
+    const start = encodeNumber(incarnation);
+    return this.#rows.keys(HELD_TIMERS, under(start, {}), limit).map((key) => {
+      const dueMs = decodeNumber(key, NUMBER_CHARS);
+      this.#rows.delete(HELD_TIMERS, key);
+      this.#heldCount -= 1;
+      this.#rows.set("due", encodeNumber(dueMs) + start + key.slice(2 * NUMBER_CHARS), "");
+      this.#earliestMs = Math.min(this.#earliestMs, dueMs);
+      return dueMs;
+    });
   }
 
   set(timer: Timer): void {
@@ -89,6 +124,7 @@ export class TimerRows {
     if (timer.dueMs <= this.#earliestMs) this.#isExact = false;
     this.#rows.delete(TIMERS, key);
     this.#rows.delete("due", encodeNumber(timer.dueMs) + key);
+    if (this.hasHeld && this.#rows.delete(HELD_TIMERS, heldKeyOf(timer))) this.#heldCount -= 1;
     return timer;
   }
 
@@ -104,6 +140,10 @@ export class TimerRows {
     const row = this.#rows.get(TIMERS, key);
     return row === undefined ? undefined : readTimer(key, row);
   }
+}
+
+function heldKeyOf({ incarnation, dueMs, label }: Timer): string {
+  return encodeNumber(incarnation) + encodeNumber(dueMs) + label;
 }
 
 /** Decodes a row under the prefix `timers`. Throws MalformedError. */

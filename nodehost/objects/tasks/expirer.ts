@@ -12,6 +12,9 @@
  * An object that is too new for this host does not expire, because its work that waits for the version may move the expiry.
  * When the version is back, that work is overdue, as after a downtime.
  *
+ * An object that an import holds stays here until its release. Its calls and messages wait, because whatever they wrote
+ * would be removed with it.
+ *
  * Invariant: while an object is here, the scheduler runs none of its tasks by itself, so none is in a slice twice.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -252,6 +255,8 @@ export class Expirer {
     const expiry = dueExpiryOf(machine, stored, step.now);
     object.deadline?.cancel();
     if (expiry === undefined || this.#isTooNew(stored)) return void this.#end(object);
+    const isHeld = (): boolean => machine.data.imports.held(object) !== undefined;
+    if (isHeld()) return void this.#polled.set(object, isHeld);
     if (expiry.incarnation !== object.incarnation) this.#effects.forget(object.incarnation);
     object.incarnation = expiry.incarnation;
     const canFire = shardSupports(machine.level, "fireNamed");

@@ -214,10 +214,12 @@ export class Scheduler {
     return due;
   }
 
-  /** True if the task does not run now, because its object has expired or waits for room. */
+  /** True if the task does not run now, because an import holds it, or its object has expired or waits for room. */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
+    // The release of a held alarm makes a new task.
+    if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
     // The heaps are rebuilt when another version runs, so they need not keep this task.
     if (expirer.isSuspended(task, stored, now)) return true;

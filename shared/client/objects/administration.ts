@@ -89,19 +89,27 @@ export class Administration {
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: ImportOptions,
   ): Promise<ImportCounts> {
-    this.#check.names(options, { replace: true, dryRun: true, placeOf: true, onWarning: true });
+    this.#check.names(options, {
+      replace: true,
+      keepWork: true,
+      dryRun: true,
+      placeOf: true,
+      onWarning: true,
+      onSkipped: true,
+    });
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     const parts = this.#parts;
     // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
-    const write: ImportTarget["write"] = (shardId, records) =>
-      parts.withId(shardId, (send) => writePage(parts, send, shardId, { records, replace }));
+    const write: ImportTarget["write"] = (shardId, records, mode) =>
+      parts.withId(shardId, (send) => writePage(parts, send, shardId, { records, replace, mode }));
     return importRecords(
       objects,
       {
         shardOf: (key) => this.#parts.shardOf(key),
         time: () => parts.time?.() ?? 0,
         write,
+        keyspace: { shardIds: () => parts.shardIds(), successors: parts.successors, operate: this.#operate },
         operate: acrossSplits(parts, this.#operate),
         operateOnce: acrossSplits(
           parts,

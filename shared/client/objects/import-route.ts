@@ -5,11 +5,13 @@
  * the answers of their parent.
  */
 import { isOpError } from "../../errors.js";
+import type { PageResult } from "../../objects/imports.js";
 import { type ImportPage, type Operate, type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
+import { countWritten } from "./import-report.js";
 import type { Successors } from "./successors.js";
 
 export interface KeyedShards {
@@ -20,14 +22,13 @@ export interface KeyedShards {
 /** Sends calls, all with one id. */
 export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
 
-/** Resolves to the number of objects that were written. */
 export async function writePage(
   shards: KeyedShards,
   send: SendWithId,
   shardId: ShardId,
   page: ImportPage,
-): Promise<number> {
-  const write = async (to: ShardId) => Number(decodeValue((await send(operationCall(to, "import", page))).value));
+): Promise<PageResult> {
+  const write = async (to: ShardId) => decodeValue((await send(operationCall(to, "import", page))).value) as PageResult;
   let isUnsure = false;
   try {
     return await write(shardId);
@@ -36,9 +37,14 @@ export async function writePage(
     isUnsure = isOpError(error) && error.outcome === "unknown";
   }
   let written = 0;
+  const results = new Uint8Array(page.records.length);
   for (const [child, records] of await byShard(shards, page.records)) {
     try {
-      written += await writePage(shards, send, child, { ...page, records });
+      const part = await writePage(shards, send, child, { ...page, records });
+      written += countWritten(part);
+      if (typeof part !== "number") {
+        for (const [at, record] of records.entries()) results[page.records.indexOf(record)] = part[at] ?? 0;
+      }
       isUnsure = true;
     } catch (error) {
       if (!isOpError(error)) throw error;
@@ -47,14 +53,14 @@ export async function writePage(
       throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
   }
-  return written;
+  return page.mode === undefined ? written : results;
 }
 
 async function storedAnswer(
   shards: KeyedShards,
   shardId: ShardId,
-  ask: (shardId: ShardId) => Promise<number>,
-): Promise<number> {
+  ask: (shardId: ShardId) => Promise<PageResult>,
+): Promise<PageResult> {
   try {
     return await ask(shardId);
   } catch (error) {
@@ -81,7 +87,7 @@ export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {
   const sizesOf = async (objects: Operations["sizes"][0]["objects"]): Promise<Operations["sizes"][1]> => {
     const found = new Map<unknown, Operations["sizes"][1][number] | undefined>();
     for (const [shardId, own] of await byShard(shards, objects)) {
-      const sizes = await across(shardId, "sizes", { objects: own, withEffects: true });
+      const sizes = await across(shardId, "sizes", { objects: own, withEffects: true, withReplies: true });
       for (const [at, object] of own.entries()) found.set(object, sizes[at]);
     }
     return objects.map((object) => found.get(object) ?? []);

@@ -177,7 +177,8 @@ export interface ObjectClient {
   /**
    * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked
    * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
-   * the number of objects written. Needs role admin.
+   * the number of objects written. In an empty keyspace, imported timers, alarms and expiries wait until all objects are in
+   * place, so repeat an import that has failed. Needs role admin.
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
@@ -243,9 +244,11 @@ export interface FeedClient extends ObjectClient {
     options?: ChangesOptions<Type>,
   ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
 
+  // The internal members are optional so that mocks need not have them. Every real client does.
+
   /** Like `changes`, with all that an export has, and with marks. @internal */
-  recordChanges(options?: FeedOptions): AsyncGenerator<RecordBatch>;
+  recordChanges?(options?: FeedOptions): AsyncGenerator<RecordBatch>;
 
   /** Gives each shard this bound for its change log: 0 for none, `true` for any. Resolves to the lowest. @internal */
-  setChangeLog(bound: number | true): Promise<number>;
+  setChangeLog?(bound: number | true): Promise<number>;
 }

@@ -1,5 +1,6 @@
-/** Finds the rows and effects that an import with `replace` would delete. */
-import { EFFECTS, type EncodedRecord, type Operate } from "../../objects/operations.js";
+/** Finds the rows, effects and awaited replies that an import with `replace` would delete. */
+import { EFFECTS, type EncodedRecord, type Operate, REPLIES } from "../../objects/operations.js";
+import { isConditional } from "../../objects/revision.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
@@ -9,23 +10,28 @@ export interface Replacement {
   readonly covered: readonly string[];
 }
 
-/** Resolves to a warning for each record that ends effects or replaces rows by none, and to undefined for the others. */
+/** Resolves to a warning for each record that drops work or replaces rows by none, and to undefined for the others. */
 export async function lossesOf(
-  operators: { readonly operate: Operate; readonly operateOnce?: Operate },
+  operators: { readonly operate: Operate; readonly operateOnce?: Operate; readonly keepWork: boolean },
   shardId: ShardId,
   replacements: readonly Replacement[],
 ): Promise<(string | undefined)[]> {
   const { operate, operateOnce = operate } = operators;
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
-  const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true });
+  const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true, withReplies: true });
   return replacements.map(({ record, covered }, at) => {
-    const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !covered.includes(name));
+    const kept = operators.keepWork && isConditional(record) ? [...covered, EFFECTS, REPLIES] : covered;
+    const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !kept.includes(name));
     if (lost.length === 0) return undefined;
-    const rows = lost.flatMap(([name, size]) => (name === EFFECTS ? [] : `${size} rows of ${name}`)).join(" and ");
+    const rows = lost
+      .flatMap(([name, size]) => (name === EFFECTS || name === REPLIES ? [] : `${size} rows of ${name}`))
+      .join(" and ");
     const effects = new Map(lost).get(EFFECTS);
+    const replies = new Map(lost).get(REPLIES);
     const losses = [
       rows && `deletes its ${rows}, because the import has none for them`,
       effects && `gives up its ${effects} unfinished effects, which may have happened: neither done nor failed runs`,
+      replies && `drops the ${replies} replies that it awaits`,
     ];
     return `replacing ${nameOf(record)} ${losses.filter(Boolean).join(", and ")}`;
   });

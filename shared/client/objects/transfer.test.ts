@@ -49,7 +49,11 @@ function open(definition: ObjectDefinition = Room) {
     const write = (shardId: number, page: never) =>
       operate(shardId, "import", { records: page, replace: options.replace === true });
     const target = { shardOf: async () => 1, write: write as never, operate, time: Date.now };
-    return importRecords(records as ObjectRecord[], target, { onWarning: (text) => warnings.push(text), ...options });
+    return importRecords(records as ObjectRecord[], target, {
+      onWarning: (text) => warnings.push(text),
+      onSkipped() {},
+      ...options,
+    });
   };
   return { shards, warnings, load, dump: () => all(exportShard(operate, 1, undefined)) };
 }
@@ -122,6 +126,7 @@ test("contradicting rows are refused, and repeated ones are not", async () => {
   await assert.rejects(load([x, room("a"), room("a")]), /record 3: room "a" occurs twice/);
   assert.deepEqual(await dump(), []);
   await load([x, x, rowsOf("a", ["1", "y"]), room("a"), rowsOf("a", ["1", "y"], [1, "x"]), room("a")]);
+  assert.match(warnings.pop() ?? "", /^naming 1 of the skipped objects needs feature level 8/);
   assert.deepEqual([(await dump())[0]?.collections?.["messages"]?.rows?.length, warnings], [2, []]);
   await load([room("b"), room("b", { state: { title: "other" } })]);
   assert.match(warnings.join(), /^record 2: room "b" occurs twice with different content/);

@@ -5,6 +5,7 @@ import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { warnProcess } from "../../objects/call-warnings.js";
 import { checkState, TIME_MAX_MS } from "../../objects/define.js";
+import type { ImportMode, PageResult } from "../../objects/imports.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
@@ -22,6 +23,8 @@ import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { ImportHold, type ImportKeyspace, type ObjectName } from "./import-hold.js";
+import { ImportReport } from "./import-report.js";
 import { PageWindow } from "./page-window.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
 import { lossesOf, type Replacement } from "./replaced-rows.js";
@@ -38,6 +41,7 @@ const WARNINGS_MAX = 20;
 /** Memory for the records that are written last, and the overhead of one record besides its content. */
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 600;
+const HELD_BACK = "imported timers, alarms and expiries may be held back until you repeat the import and it finishes";
 
 type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
 
@@ -45,12 +49,19 @@ type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
 export interface ImportOptions {
   /** Overwrites objects that exist. Default false. */
   readonly replace?: boolean;
+  /**
+   * A record with `ifRevision` updates its object, which keeps its unfinished effects and the replies that it awaits. Needs
+   * feature level 8. Default false: that work is dropped.
+   */
+  readonly keepWork?: boolean;
   /** Makes all checks and writes nothing, so both counts are 0. Default false. */
   readonly dryRun?: boolean;
   /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
   readonly placeOf?: (position: number) => string;
   /** Is told what the import ignores or deletes, also in a dry run. Default: a warning of the process. */
   readonly onWarning?: (text: string) => void;
+  /** Is called for each skipped object that is not among the `conflicts`. Default: one warning names the first 20. */
+  readonly onSkipped?: (object: { readonly type: string; readonly key: string }) => void;
 }
 
 /** The result of an import. */
@@ -60,6 +71,8 @@ export interface ImportCounts {
   readonly skipped: number;
   /** Those of the skipped objects whose revision was not their `ifRevision`. Absent if there are none. */
   readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
+  /** The replaced objects that have lost unfinished effects or awaited replies. Absent if none, and below feature level 8. */
+  readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
 }
 
 /** The types that a shard has still to export, and the last exported key of the first. */
@@ -135,8 +148,7 @@ export function exportShard(
   return exportShards(operate, [shardId], only);
 }
 
-/** Writes a page, and resolves to the number of objects that were written. */
-type WritePage = (shardId: ShardId, page: readonly EncodedRecord[]) => Promise<number>;
+type WritePage = (shardId: ShardId, page: readonly EncodedRecord[], mode?: ImportMode) => Promise<PageResult>;
 
 /** One object that has passed the checks of its record. */
 interface Entry extends Replacement {
@@ -163,7 +175,19 @@ export async function importRecords(
 ): Promise<ImportCounts> {
   const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = warnProcess } = options;
   if (typeof onWarning !== "function") throw invalid(`onWarning of import is ${shown(onWarning)}, expected a function`);
-  const parts = { ...shards, placeOf, replace: options.replace === true };
+  const { keepWork = false, onSkipped } = options;
+  if (typeof keepWork !== "boolean") throw invalid(`keepWork of import is ${shown(keepWork)}, expected true or false`);
+  if (onSkipped !== undefined && typeof onSkipped !== "function") {
+    throw invalid(`onSkipped of import is ${shown(onSkipped)}, expected a function`);
+  }
+  const parts = {
+    ...shards,
+    placeOf,
+    replace: options.replace === true,
+    keepWork,
+    onSkipped,
+    onResultWarning: onWarning,
+  };
   const checksFirst = dryRun || Array.isArray(records);
   if (checksFirst) await new Pass({ ...parts, writes: false, onWarning }).run(records);
   if (dryRun) return { imported: 0, skipped: 0 };
@@ -176,6 +200,8 @@ export interface ImportTarget {
   readonly operate: Operate;
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
   readonly operateOnce?: Operate;
+  /** Without it the import works as it does below feature level 8, and gives no warning about that. */
+  readonly keyspace?: ImportKeyspace;
   /** The time of the hosts, for the warning about objects that have expired. */
   readonly time?: () => number;
 }
@@ -183,7 +209,11 @@ export interface ImportTarget {
 interface PassParts extends ImportTarget {
   readonly placeOf: (position: number) => string;
   readonly replace: boolean;
+  readonly keepWork: boolean;
   readonly writes: boolean;
+  readonly onSkipped: ImportOptions["onSkipped"];
+  /** Gets the warnings that only the writing pass can give. */
+  readonly onResultWarning: (text: string) => void;
   /** Undefined if an earlier pass has checked all records, and has given the warnings. */
   readonly onWarning: ((text: string) => void) | undefined;
 }
@@ -209,8 +239,16 @@ class Pass {
   readonly #warned = new Set<string>();
   #untold = 0;
   #total = 0;
-  #imported = 0;
-  readonly #conflicts: { readonly type: string; readonly key: string }[] = [];
+  readonly #report: ImportReport;
+  /** Undefined until the first object is read. */
+  #hold: ImportHold | undefined;
+  /** The sum of the checksums of all objects so far. */
+  #checksum = 0;
+  /** The objects without `ifRevision` are released at the end. These are their shards, and the other objects. */
+  readonly #shardIds = new Set<ShardId>();
+  readonly #corrected = new Fingerprints();
+  /** An object without `ifRevision` has had a timer, an alarm or an expiry. */
+  #hasTimers = false;
   readonly #window = new PageWindow();
   /** The page that each shard is writing. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
@@ -222,6 +260,7 @@ class Pass {
 
   constructor(parts: PassParts) {
     this.#parts = parts;
+    this.#report = new ImportReport(parts.onSkipped);
     this.#rows = new RowImport(parts.operate, parts.writes, this.#warn);
     this.#timers = new TimerImport(parts.operate);
     this.#looksForLosses = parts.onWarning !== undefined;
@@ -243,18 +282,54 @@ class Pass {
       this.#looksForLosses = false;
       for (const entry of this.#postponed.entries) await this.#add(entry);
       await this.#flushAll();
+      await this.#release();
     } catch (error) {
       await Promise.all(this.#writing.values());
       // The records of a page come before the record that was just read.
       throw this.#withCount(this.#failures[0]?.error ?? error);
     } finally {
       if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
+      for (const text of this.#report.warnings()) this.#parts.onResultWarning(text);
     }
+    const { imported, conflicts, droppedWork } = this.#report;
     return {
-      imported: this.#imported,
-      skipped: this.#total - this.#imported,
-      ...(this.#conflicts.length > 0 && { conflicts: this.#conflicts }),
+      imported,
+      skipped: this.#total - imported,
+      ...(conflicts.length > 0 && { conflicts }),
+      ...(droppedWork.length > 0 && { droppedWork }),
     };
+  }
+
+  /** Begins the hold at the first object, and says what the feature level cannot do for this one. */
+  async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
+    const { keyspace, operate, writes, keepWork, replace } = this.#parts;
+    if (keyspace === undefined) return;
+    const isCorrection = isConditional(record);
+    const hasTimers = !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
+    // A deployment that has just been created may have reached its level since the first object.
+    const begins = this.#hold === undefined || (!this.#hold.isSupported && hasTimers && !this.#hasTimers);
+    this.#hold ??= new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
+    if (begins) await this.#hold.begin(writes);
+    this.#hasTimers ||= hasTimers;
+    if (isCorrection) this.#corrected.add(nameOf(record), [0, 0]);
+    else this.#shardIds.add(shardId);
+    if (keepWork && replace && !isCorrection)
+      this.#warn(place, "only a record with ifRevision keeps its unfinished work");
+    if (this.#hold.isSupported) return;
+    const needsLevel = (what: string): string => levelNeeded(what, "importRules");
+    if (keepWork) throw new OpError("DL_ERR_VERSION", needsLevel("keeping unfinished work"));
+    if (hasTimers) this.#warn(place, needsLevel("timers may run before all objects are in place. Holding them back"));
+    if (isCorrection) this.#warn(place, needsLevel("awaited replies are dropped. Keeping or naming them"));
+  }
+
+  async #release(): Promise<void> {
+    if (!this.#parts.writes || this.#hold?.isSupported !== true) return;
+    const isOwn = (object: ObjectName): boolean =>
+      this.#objects.has(nameOf(object)) && !this.#corrected.has(nameOf(object));
+    const others = await this.#hold.release([...this.#shardIds], isOwn, this.#checksum);
+    if (others === 0) return;
+    const what = `another import holds back the timers, alarms and expiries of ${others} objects`;
+    this.#parts.onResultWarning(`${what}: if it was interrupted, run it again`);
   }
 
   readonly #warn: Warn = (place, text) => {
@@ -274,6 +349,7 @@ class Pass {
     if (kind === "rows") await this.#rows.addPart(shardId, given, place);
     else if (kind === "timers") this.#timers.addPart(given, place);
     else entry = await this.#entryOf(shardId, given, place);
+    if (entry !== undefined) await this.#prepareHold(entry);
     for (const text of ignoredFields(given, kind)) this.#warn(place, text);
     if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= (this.#parts.time?.() ?? 0))
       this.#warn(place, "expireAt has passed, so the object is removed at once; later lines may have that too");
@@ -293,9 +369,15 @@ class Pass {
       (checksumOf(`${rows.checksum} ${timers.checksum}`) & ~1) | Number(rows.hasSeparate || timers.hasSeparate);
     this.#checkRepeat(nameOf(own), place, checksum, parts);
     this.#total += 1;
+    this.#checksum = (this.#checksum + checksumOf(type, key, `${checksum} ${parts}`)) >>> 0;
     const { collections, covered } = rows;
     const [first, ...later] = timers.pages;
-    const record = { ...own, ...(collections.length > 0 && { collections }), ...(first && { timers: first }) };
+    const record = {
+      ...own,
+      ...(collections.length > 0 && { collections }),
+      ...(first && { timers: first }),
+      ...(later.length > 0 && { missingPages: later.length }),
+    };
     const stateBytes = state.length + (own.exact?.length ?? 0) + sizeOfParts(record);
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
@@ -319,6 +401,8 @@ class Pass {
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
     if (!this.#looksForLosses || !(this.#parts.replace || isConditional(record))) return false;
+    // The status does not tell whether objects await replies.
+    if (this.#hold?.isSupported === true) return Object.keys((await this.#statusOf(shardId)).objects).length > 0;
     const { rows, effects } = await this.#statusOf(shardId);
     return rows !== undefined || effects !== undefined;
   }
@@ -349,6 +433,7 @@ class Pass {
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
+    if (this.#hold?.isWritten === true && !isConditional(entry.record)) return this.#report.addSkipped(entry.record);
     const isAlone = entry.later.length > 0 || isConditional(entry.record);
     const open = this.#pages.get(shardId);
     if (open !== undefined && (isAlone || open.entries.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
@@ -396,14 +481,19 @@ class Pass {
     const at = this.#sent++;
     let unsure = entries.length;
     try {
-      const written = await this.#write(first, entries);
-      this.#imported += written;
+      const result = await this.#write(first, entries);
       unsure = 0;
-      if (written === 0 && this.#parts.writes && isConditional(record))
-        this.#conflicts.push({ type: record.type, key: record.key });
-      for (const timers of written > 0 ? later : []) {
+      if (!this.#parts.writes) return;
+      const written = this.#report.addPage(
+        entries.map((entry) => entry.record),
+        result,
+      );
+      // An interrupted run may have left a held object without some pages, and its shard knows which.
+      const isHeld = typeof result !== "number" && !isConditional(record);
+      for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
+        const missingPages = isHeld ? later.length - page - 1 : undefined;
         await this.#parts
-          .operate(shardId, "setTimers", { type: record.type, key: record.key, timers })
+          .operate(shardId, "setTimers", { type: record.type, key: record.key, timers, missingPages })
           .catch((error) => {
             throw reworded(error, `${first.place} is written, but lacks some of its timers`);
           });
@@ -425,12 +515,12 @@ class Pass {
     return true;
   }
 
-  /** Resolves to the number of objects that were written. */
-  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<number> {
+  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<PageResult> {
     const records = entries.map(({ record }) => record);
-    const { writes, write } = this.#parts;
+    const { writes, write, keepWork } = this.#parts;
+    const mode = this.#hold?.isSupported === true ? { holdsAll: this.#hold.holdsAll, keepWork } : undefined;
     try {
-      const written = writes ? write(shardId, records) : this.#askShard(shardId, records).then(() => 0);
+      const written = writes ? write(shardId, records, mode) : this.#askShard(shardId, records).then(() => 0);
       return await this.#window.carry(pagesOf(entries), written);
     } catch (error) {
       this.#hasFailed = true;
@@ -449,13 +539,21 @@ class Pass {
   }
 
   #withCount(error: unknown): unknown {
-    if (!isOpError(error)) return error;
+    const mayHold = this.#parts.writes && this.#hasTimers && this.#sent > 0 && this.#hold?.isSupported === true;
+    if (!isOpError(error)) {
+      if (mayHold) this.#parts.onResultWarning(HELD_BACK);
+      return error;
+    }
+    const { imported } = this.#report;
     const [own = 0, ...others] = this.#failures.map(({ unsure }) => unsure);
     const more = others.reduce((sum, records) => sum + records, 0);
     const pages = [own > 0 ? `the ${own} of this page` : [], more > 0 ? `${more} of other pages` : []].flat();
     const unsure = pages.length > 0 ? `, and perhaps ${pages.join(" and ")}` : "";
-    const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
-    return copyError(error, { detail: `${detailOf(error)}; ${count} imported${unsure}`, cause: error });
+    const count = imported === 0 && unsure === "" ? "nothing was" : `${imported} objects were`;
+    return copyError(error, {
+      detail: `${detailOf(error)}; ${count} imported${unsure}${mayHold ? `; ${HELD_BACK}` : ""}`,
+      cause: error,
+    });
   }
 }
 

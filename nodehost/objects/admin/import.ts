@@ -1,0 +1,367 @@
+/** One shard's part in an import: checks pages of records, writes them, and releases the work that they have held. */
+
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/input/arguments.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { countOf } from "../../../shared/objects/collection.js";
+import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
+import {
+  type ImportId,
+  type ImportMode,
+  type ImportState,
+  type PageResult,
+  RecordResult,
+} from "../../../shared/objects/imports.js";
+import { type EncodedRecord, type ImportPage, type Operations, PAGE } from "../../../shared/objects/operations.js";
+import { shown } from "../../../shared/objects/order.js";
+import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import { isConditional } from "../../../shared/objects/revision.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeValue,
+  encodeWith,
+  isExactAt,
+  isPlain,
+  type Plain,
+  PORTABLE,
+} from "../../../shared/objects/value.js";
+import { FEATURES, levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import type { CallOptions } from "../../api/call-options.js";
+import type { Result } from "../../rsm/state-machine.js";
+import { type Application, failure, stateOf, tooOld } from "../run/application.js";
+import { alarmOf } from "../run/context.js";
+import { declarationOf } from "../run/declarations.js";
+import { checkStillRuns } from "../run/gate.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { bindingOf, checkId, storedResult } from "../state/answers.js";
+import { countTimers, type ImportRule, importEntry, progressEntry, releaseEntry } from "../state/apply-import.js";
+import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
+import { type FinalFailure, replaceEntry } from "../state/given-up.js";
+import type { ShardMachine } from "../state/machine.js";
+import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
+import type { Stored } from "../state/stored-object.js";
+import { TaskKind } from "../state/task.js";
+import { objectOf } from "../state/task-store.js";
+import { revisionOf } from "./revision.js";
+import { importedCollections } from "./row-transfer.js";
+import { importedAlarmProvenance, importedTimers } from "./timer-transfer.js";
+
+/** No object has this revision, so an outcome with it never fits. */
+const NO_REVISION = Number.MAX_SAFE_INTEGER;
+/** A page does not fit if a command changes its object meanwhile. */
+const TRIES_MAX = 20;
+
+/** One call of an operation on a replica. */
+interface Request {
+  readonly replica: ReplicaPort;
+  readonly machine: ShardMachine;
+  readonly application: Application;
+  readonly call: ObjectCall;
+  readonly options: CallOptions;
+}
+
+export async function readImportState(
+  id: ImportId,
+  { replica, machine, options }: Request,
+): Promise<ImportState | undefined> {
+  if (!shardSupports(Math.max(machine.level, replica.level()), "importRules")) return undefined;
+  await demandLevel(replica, options);
+  const { imports } = machine.data;
+  return {
+    isEmpty: machine.counts().size === 0,
+    heldObjects: imports.heldCount,
+    progress: imports.progress(rowKeyOf(id)),
+  };
+}
+
+export async function noteImport(note: Operations["noteImport"][0], { replica, options }: Request): Promise<undefined> {
+  await commit(replica, progressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
+}
+
+function rowKeyOf({ checksum, key }: ImportId): string {
+  return `${checksum} ${key}`;
+}
+
+export async function releaseObjects(
+  { objects }: Operations["releaseObjects"][0],
+  { replica, machine, options }: Request,
+): Promise<Operations["releaseObjects"][1]> {
+  await commit(replica, releaseEntry(objects), options.timeoutMs);
+  // A shard that restores a snapshot or was split meanwhile has no objects, and so would report none as held.
+  replica.checkReadable();
+  checkStillRuns("shardOperation", machine);
+  return objects.filter((object) => machine.data.imports.held(object) !== undefined);
+}
+
+/** Makes the checks of `importRecords`. Resolves to true if the page has a record with `ifRevision`. */
+export async function checkRecords(page: ImportPage, request: Request): Promise<true | undefined> {
+  await demandLevelFor(page, request);
+  for (const record of page.records) outcomeOf(request, record, page.replace);
+  return page.records.some(isConditional) || undefined;
+}
+
+async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
+  if (mode !== undefined) await demandLevel(replica, options, FEATURES.commandsOf08);
+  const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
+  // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
+  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts)) await demandLevel(replica, options);
+  if (records.some(isConditional)) {
+    if (!shardSupports(replica.machine.level, "ifRevision"))
+      throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
+    if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
+  }
+}
+
+export async function importRecords(page: ImportPage, request: Request): Promise<PageResult> {
+  const { replica, machine, options } = request;
+  const { records, replace, mode } = page;
+  await demandLevelFor(page, request);
+  // Revisions and rules must be of the same moment, so nothing is awaited between these two.
+  const outcomes = records.map((record) => outcomeOf(request, record, replace));
+  const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
+  const result = await importPage(outcomes, rules, request, records.some(isConditional));
+  // The rows of an object that was skipped.
+  const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
+  if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
+  return result instanceof Uint8Array ? result : Number(result);
+}
+
+function ruleOf(
+  replica: ReplicaPort,
+  outcome: Outcome,
+  record: EncodedRecord | undefined,
+  mode: ImportMode,
+): ImportRule {
+  // A correction changes an object that is in use, whose timers must keep running.
+  if (isConditional(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
+  const missingPages = countOf(record?.missingPages ?? 0, "missingPages");
+  const { alarmMs, taskChanges = [] } = outcome;
+  const isHeld = (dueMs: unknown): boolean =>
+    typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
+  // An expiry sends no message, so it cannot harm other objects.
+  const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
+  return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
+}
+
+/**
+ * Resolves to a `PageResult`. With a call id the entry also stores an answer, so that a
+ * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
+ */
+async function importPage(
+  outcomes: readonly Outcome[],
+  rules: readonly ImportRule[] | undefined,
+  request: Request,
+  hasCondition: boolean,
+): Promise<unknown> {
+  const { replica, machine, call } = request;
+  const { id } = call;
+  if (id === undefined || outcomes.length > PAGE.records) {
+    if (rules !== undefined) return await commitWithRules(encodeEntry(0, outcomes), rules, request);
+    return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
+  }
+  const now = shardTime(replica);
+  checkId(id);
+  checkNotTooFar(id, now);
+  const binding = bindingOf(call, id, now);
+  const stored = (): ObjectAnswer | undefined => {
+    const result = storedResult(machine.answers, { id, binding }, "import", now);
+    if (result instanceof OpError) throw result;
+    return result;
+  };
+  const known = stored();
+  if (known !== undefined) return decodeValue(known.value);
+  if (stagedOf(outcomes).some((staged) => machine.data.staged(staged.id)?.parts !== staged.parts)) {
+    throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
+  }
+  const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
+  const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
+  const answer = { kind: AnswerKind.Returned, code: "", value };
+  const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
+  const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
+  const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
+  const timeMs = replica.knowsTime() ? now : 0;
+  if (rules !== undefined) {
+    if (hasCondition && fitting.length === 0) return Uint8Array.of(RecordResult.Skipped);
+    const results = await commitWithRules(encodeEntry(timeMs, [...outcomes, marker]), rules, request);
+    // If another attempt of this call came first, its results count.
+    const first = stored();
+    return first === undefined ? results : decodeValue(first.value);
+  }
+  if (hasCondition) {
+    if (fitting.length === 0) return 0;
+    // The answer is stored only with the object. A marker would tell a repeat "written" even if a command came first.
+    const result = await commitImport(
+      encodeEntry(
+        timeMs,
+        fitting.map((outcome) => ({ ...outcome, calls })),
+      ),
+      request,
+    );
+    return result.value === 0 || stored() !== undefined ? 1 : 0;
+  }
+  const { data = [] } = await commitImport(encodeEntry(timeMs, [...outcomes, marker]), request);
+  const refused = [...data].filter((position) => position < outcomes.length).length;
+  const first = refused < data.length ? stored() : undefined;
+  return first === undefined ? outcomes.length - refused : decodeValue(first.value);
+}
+
+function commitImport(outcomes: Uint8Array, request: Request): Promise<Result> {
+  const { replica, options } = request;
+  if (!shardSupports(replica.machine.level, "replacedEffects")) return commit(replica, outcomes, options.timeoutMs);
+  return commit(replica, replaceEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
+}
+
+async function commitWithRules(
+  outcomes: Uint8Array,
+  rules: readonly ImportRule[],
+  request: Request,
+): Promise<Uint8Array> {
+  const entry = importEntry(failureOfReplaced(request), rules, outcomes);
+  return (await commit(request.replica, entry, request.options.timeoutMs)).data ?? new Uint8Array(0);
+}
+
+function failureOfReplaced({ replica, application }: Request): FinalFailure {
+  const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
+  const error = application.failures.textOfTask(failure("an import has replaced its object"), timeMs);
+  return { timeMs, reason: "replaced", error };
+}
+
+function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {
+  return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
+}
+
+/** With revision 0 the outcome fits only if the object does not exist. */
+function replacedRevision(
+  replica: ReplicaPort,
+  { type, key }: Pick<Stored, "type" | "key">,
+  ifRevision: unknown,
+  replace: boolean,
+): number {
+  if (ifRevision === undefined && !replace) return 0;
+  const stored = replica.machine.find(type, key);
+  if (ifRevision === undefined) return stored?.revision ?? 0;
+  return stored && revisionOf(replica.machine, replica.lineage(), stored) === ifRevision
+    ? stored.revision
+    : NO_REVISION;
+}
+
+function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
+  const { machine } = parts.replica;
+  const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
+  checkKey(key);
+  const name = typeof type === "string" ? type : shown(type);
+  const definition = machine.definitions.get(name);
+  const what = `${name} ${JSON.stringify(key)}`;
+  if (definition === undefined) {
+    const known = [...machine.definitions.keys()].join(" or ");
+    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(what) + known);
+  }
+  const { version = definition.version } = rest;
+  if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
+    throw invalid(`${what} has version ${shown(version)}, expected 1 to ${definition.version}, which the hosts have`);
+  }
+  const given = rest["exact"] ?? state;
+  const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
+  const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
+  if (bytes.length > LIMITS.objectStateBytesMax) {
+    throw new OpError(
+      "DL_ERR_PAYLOAD_TOO_BIG",
+      `${what} has ${bytes.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
+    );
+  }
+  const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
+  const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
+  const alarmMs = alarmOf(wakeAt, definition);
+  const stored = {
+    type: definition.name,
+    key,
+    state: value,
+    revision,
+    version,
+    size: 0,
+    refs: undefined,
+    hash: undefined,
+  };
+  const imported = { definition, level: machine.level, version };
+  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
+  const data = dataOf(parts, definition, stored, rest);
+  return {
+    type: definition.name,
+    key,
+    revision,
+    version,
+    calls: [],
+    tasks: [],
+    sent: [],
+    data,
+    taskChanges,
+    alarmMs,
+    alarmProvenance: alarmMs === null ? undefined : importedAlarmProvenance(imported, rest, alarmMs),
+    ...whole,
+  };
+}
+
+/**
+ * The rows and index values of an imported object, which replace all that it had. A record with a version comes from an
+ * export, where an index may have left it out already. So it is left out again instead of being refused.
+ */
+function dataOf(
+  { replica: { machine }, application }: Request,
+  definition: ObjectDefinition,
+  stored: Stored,
+  record: Plain,
+): DataChanges | undefined {
+  if (!shardSupports(machine.level, "collections")) return undefined;
+  const { type, key } = stored;
+  const refusal = tooOld(machine, definition);
+  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+  const collections = importedCollections(definition, machine.level, record["collections"]);
+  const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
+  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
+  if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
+  const declaration = declarationOf(definition, machine.level);
+  const state = () => stateOf(stored, definition, machine.level);
+  const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
+  const reason = values.find((value) => value.startsWith(LEFT_OUT))?.slice(LEFT_OUT.length);
+  if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
+    throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
+  }
+  return { isReset: true, collections, indexed: { ...declaration, values } };
+}
+
+/** Adds timers to an object that an import has written with its first ones. Without a key it only checks them. */
+export async function setTimers(
+  { type, key, timers, missingPages }: Operations["setTimers"][0],
+  request: Request,
+): Promise<undefined> {
+  const { replica, machine, options } = request;
+  const definition = machine.definitions.get(type);
+  if (definition === undefined) {
+    const known = [...machine.definitions.keys()].join(" or ");
+    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + known);
+  }
+  const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
+  const taskChanges = importedTimers({ definition, level: machine.level, version }, timers);
+  if (typeof key !== "string") return;
+  const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const revision = machine.find(definition.name, key)?.revision ?? 0;
+    const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
+    const entry = encodeEntry(0, [outcome]);
+    if (missingPages === undefined) {
+      if ((await commit(replica, entry, options.timeoutMs)).value === 0) return;
+    } else {
+      replica.checkReadable();
+      checkStillRuns("objectOperation", machine);
+      if (machine.data.imports.held(outcome)?.missingPages !== missingPages + 1) return;
+      const [result] = await commitWithRules(entry, [{ missingPages }], request);
+      if (result === RecordResult.Written) return;
+    }
+  }
+  const what = `${definition.name} ${JSON.stringify(key)}`;
+  throw new OpError("DL_ERR_DROPPED", `commands keep changing ${what}, so its timers were not set: import it again`);
+}

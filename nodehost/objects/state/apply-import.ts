@@ -1,0 +1,202 @@
+/**
+ * The log entries of an import, from feature level 8 on (docs/internals/imports.md).
+ *
+ *   import    failure (given-up.ts); varint count, each a rule; bytes of an entry with outcomes (outcome.ts). Each outcome
+ *             has the rule at its position. One further outcome may carry the call, whose answer becomes the results
+ *   rule      u8 1 if the object keeps its work, varint missing pages + 1 (0: not held), varint timer count + 1 (0: any)
+ *   release   varint count, each a text type and a text key
+ *   progress  text id, text progress (import-rows.ts)
+ *
+ * Invariants: an object and the hold on its timers are written in one step. Each page of timers is applied once.
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { RecordResult } from "../../../shared/objects/imports.js";
+import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
+import type { TaskState } from "./apply-tasks.js";
+import { beginEntry, EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
+import type { ObjectName } from "./expiry.js";
+import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
+import { type AppliedOutcome, type ApplyOutcome, StateChange } from "./outcome.js";
+import { latin1Of } from "./stored-object.js";
+import { isOfEffect, TaskKind } from "./task.js";
+import type { TaskChange } from "./task-changes.js";
+import type { Task } from "./task-store.js";
+
+/** This number decides what an entry does, so it must not change. */
+const RELEASED_TIMERS = 2048;
+
+/** How one outcome of an import is applied. */
+export interface ImportRule {
+  /** The object keeps its incarnation, and with it its effects and the replies that it awaits. */
+  readonly keepsWork?: boolean;
+  /** If set, the outcome's timers, alarm and expiry are held, and this many pages of timers follow. */
+  readonly missingPages?: number | undefined;
+  /**
+   * If set, the outcome fits only while `countTimers` returns this. A timer that only sends a message leaves the revision
+   * as it is, so a correction that it overtakes would otherwise set it again.
+   */
+  readonly timerCount?: number | undefined;
+}
+
+interface Readable {
+  readonly data: Pick<TaskState["data"], "tables" | "timers" | "imports">;
+  readonly tasks: Pick<TaskState["tasks"], "ownedBy" | "alarmOf">;
+}
+
+export function importEntry(failure: FinalFailure, rules: readonly ImportRule[], outcomes: Uint8Array): Uint8Array {
+  const w = writeFinalFailure(beginEntry(EntryKind.Import), failure).varint(rules.length);
+  for (const { keepsWork = false, missingPages = -1, timerCount = -1 } of rules) {
+    w.u8(Number(keepsWork));
+    w.varint(missingPages + 1).varint(timerCount + 1);
+  }
+  return w.blob(outcomes).finish();
+}
+
+export function releaseEntry(objects: readonly ObjectName[]): Uint8Array {
+  const w = beginEntry(EntryKind.Release).varint(objects.length);
+  for (const { type, key } of objects) w.text(type).text(key);
+  return w.finish();
+}
+
+export function progressEntry(id: string, progress: string): Uint8Array {
+  return beginEntry(EntryKind.ImportProgress).text(id).text(progress).finish();
+}
+
+/** Returns a `RecordResult` for each rule. `perform` applies one outcome, and `applyAll` reads all of them. */
+export function applyImport(
+  state: () => TaskState,
+  r: ValueReader,
+  perform: ApplyOutcome,
+  applyAll: (outcomes: ValueReader, kind: number, apply: ApplyOutcome) => unknown,
+): Uint8Array {
+  const [failure, rules, outcomes] = [readFinalFailure(r), r.items(readRule), new ValueReader(r.blob())];
+  const kind = readKind(outcomes);
+  if (!OUTCOME_KINDS.includes(kind)) throw new MalformedError(`an import holds an entry of kind ${kind}`);
+  const results: number[] = [];
+  applyAll(outcomes, kind, (outcome, reader, end) => {
+    const write = (changed: AppliedOutcome): boolean => perform(changed, reader, end);
+    const rule = rules[results.length];
+    if (rule === undefined) {
+      // Only now is the answer known, because a command may have overtaken the page.
+      const value = latin1Of(encodeValue(Uint8Array.from(results), "import"));
+      return write({ ...outcome, calls: outcome.calls.map((call) => ({ ...call, value })) });
+    }
+    results.push(importOne(state(), outcome, { ...rule, failure }, write));
+    return true;
+  });
+  return Uint8Array.from(results);
+}
+
+function readRule(r: ValueReader): ImportRule {
+  const optional = (stored: number): number | undefined => (stored === 0 ? undefined : stored - 1);
+  return { keepsWork: r.u8() === 1, missingPages: optional(r.varint()), timerCount: optional(r.varint()) };
+}
+
+function importOne(
+  state: TaskState,
+  outcome: AppliedOutcome,
+  { keepsWork, missingPages, timerCount, failure }: ImportRule & { readonly failure: FinalFailure },
+  write: (outcome: AppliedOutcome) => boolean,
+): number {
+  const { data, tasks, givenUp } = state;
+  const held = data.imports.held(outcome);
+  if (outcome.stateChange === StateChange.None) {
+    if (held === undefined || held.missingPages - 1 !== missingPages || !write(outcome)) return RecordResult.Skipped;
+    hold(state, outcome, held.alarmId, missingPages);
+    return RecordResult.Written;
+  }
+  if (timerCount !== undefined && timerCount !== countTimers(state, outcome)) return RecordResult.Skipped;
+  const effects = keepsWork ? [] : tasks.ownedBy(incarnationOf(state, outcome)).filter(isOfEffect);
+  const dropsWork = effects.length > 0 || (!keepsWork && countAwaitedReplies(state, outcome) > 0);
+  if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return RecordResult.Skipped;
+  for (const effect of effects.sort((a, b) => a.id - b.id)) givenUp.add(effect, failure);
+  // An object that another import holds stays held when it is corrected.
+  if (missingPages !== undefined || held !== undefined) {
+    hold(state, outcome, tasks.alarmOf(outcome.type, outcome.key)?.id ?? 0, missingPages ?? 0);
+  }
+  return dropsWork ? RecordResult.DroppedWork : RecordResult.Written;
+}
+
+/**
+ * Replaces the state, rows and timers within the same incarnation. A due timer or an alarm that the outcome does not
+ * change stays the same task, so it keeps its failures, and an expiry still waits for the effects of overdue timers.
+ */
+function update(state: TaskState, outcome: AppliedOutcome, write: (outcome: AppliedOutcome) => boolean): boolean {
+  const { data, tasks, changeLog } = state;
+  const incarnation = incarnationOf(state, outcome);
+  const changes = new Map(outcome.taskChanges?.map((change) => [change.label, change]));
+  const due = tasks.ownedBy(incarnation).filter(isTimer);
+  const unchanged = new Set(due.filter((task) => isSameTimer(task, changes.get(task.label))));
+  for (const { label } of unchanged) changes.delete(label);
+  const isSameAlarm = tasks.alarmOf(outcome.type, outcome.key)?.dueMs === outcome.alarmMs;
+  const updated = {
+    ...outcome,
+    alarmMs: isSameAlarm ? undefined : outcome.alarmMs,
+    data: outcome.data && { ...outcome.data, keepsIncarnation: true },
+    taskChanges: [...changes.values()],
+  };
+  if (!write(updated)) return false;
+  for (const label of data.timers.labelsOf(incarnation))
+    if (!changes.has(label)) data.timers.delete(incarnation, label);
+  for (const task of due.sort((a, b) => a.id - b.id)) {
+    // The change log has recorded that the object lost all its timers.
+    if (unchanged.has(task)) changeLog?.addTask(task);
+    else tasks.remove(task.id);
+  }
+  return true;
+}
+
+function isSameTimer({ dueMs, name, args }: Task, change: TaskChange | undefined): boolean {
+  return change?.dueMs === dueMs && change.name === name && Buffer.compare(change.args, args) === 0;
+}
+
+function hold(state: TaskState, outcome: AppliedOutcome, alarmId: number, missingPages: number): void {
+  const incarnation = incarnationOf(state, outcome);
+  for (const { label } of outcome.taskChanges ?? []) state.data.timers.hold(incarnation, label);
+  state.data.imports.setHeld(outcome, { alarmId, missingPages });
+}
+
+/**
+ * Lets the held work of the first objects run. An object is released in one step, so its work runs in the order of its
+ * times. Only an object with very many timers needs several entries, which release the earliest timers first.
+ */
+export function applyRelease(state: TaskState, r: ValueReader): void {
+  const { data, tasks, listener } = state;
+  let total = 0;
+  for (const object of r.items(() => ({ type: r.text(), key: r.text() }))) {
+    if (total >= RELEASED_TIMERS) return;
+    const held = data.imports.held(object);
+    if (held === undefined) continue;
+    const times = data.timers.release(incarnationOf(state, object), RELEASED_TIMERS);
+    if (times[0] !== undefined) listener?.onTimer(times[0]);
+    total += times.length;
+    if (times.length === RELEASED_TIMERS) return;
+    data.imports.deleteHeld(object);
+    // The scheduler has discarded the held task, so the alarm becomes a new one.
+    const alarm = tasks.alarmOf(object.type, object.key);
+    if (alarm?.id === held.alarmId) tasks.setAlarm(object.type, object.key, alarm.dueMs, alarm.provenance);
+  }
+}
+
+/** The number of an object's timers, including its alarm and its expiry. */
+export function countTimers(state: Readable, object: ObjectName): number {
+  const { data, tasks } = state;
+  const incarnation = incarnationOf(state, object);
+  const alarms = tasks.alarmOf(object.type, object.key) === undefined ? 0 : 1;
+  return alarms + tasks.ownedBy(incarnation).filter(isTimer).length + data.timers.labelsOf(incarnation).length;
+}
+
+/** The number of an object's asks whose replies have not run, whether or not they have arrived. */
+export function countAwaitedReplies(state: Readable, object: ObjectName): number {
+  const incarnation = incarnationOf(state, object);
+  const arrived = state.tasks.ownedBy(incarnation).filter(({ kind }) => kind === TaskKind.Reply);
+  return arrived.length + state.data.imports.openAsks(incarnation);
+}
+
+function incarnationOf({ data }: Readable, { type, key }: ObjectName): number {
+  return data.tables.objects.get(type, key)?.refs?.incarnation ?? 0;
+}
+
+function isTimer(task: Task): task is Extract<Task, { kind: typeof TaskKind.Timer | typeof TaskKind.Expiry }> {
+  return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry;
+}

@@ -1,0 +1,95 @@
+/**
+ * What a shard stores for imports, from feature level 8 on (docs/internals/imports.md). These are prefixes in the table of
+ * rows, and their numbers are in decimal digits:
+ *
+ *   heldObjects  type, space, key → task id of the held alarm (0: none), space, number of missing pages of timers
+ *   imports      checksum of an import's first object, space, key of that object → the progress that the client has noted
+ *   asks         incarnation → number of its asks whose replies have not arrived
+ */
+import { encodeNumber, justAfter } from "../../../shared/objects/order.js";
+import type { Table } from "../table/port.js";
+import type { Stored } from "./stored-object.js";
+import { objectOf } from "./task-store.js";
+
+export const HELD_OBJECTS = "heldObjects";
+export const IMPORTS = "imports";
+export const ASKS = "asks";
+
+type ObjectName = Pick<Stored, "type" | "key">;
+
+/** An object whose imported timers, alarm and expiry do not run yet. */
+export interface HeldObject {
+  /** An alarm that a command sets later has another id, and is not held. */
+  readonly alarmId: number;
+  /** Pages of timers that the import has still to send. */
+  readonly missingPages: number;
+}
+
+export class ImportRows {
+  readonly #rows: Table<string>;
+  /** These counts spare a shard without such rows any lookup in the table. */
+  #heldCount: number;
+  #askerCount: number;
+
+  constructor(rows: Table<string>) {
+    this.#rows = rows;
+    this.#heldCount = rows.counts().get(HELD_OBJECTS) ?? 0;
+    this.#askerCount = rows.counts().get(ASKS) ?? 0;
+  }
+
+  get heldCount(): number {
+    return this.#heldCount;
+  }
+
+  held(object: ObjectName): HeldObject | undefined {
+    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS, objectOf(object));
+    if (row === undefined) return undefined;
+    const [alarmId = 0, missingPages = 0] = row.split(" ").map(Number);
+    return { alarmId, missingPages };
+  }
+
+  listHeld(after: ObjectName | undefined, limit: number): ObjectName[] {
+    const from = after === undefined ? "" : justAfter(objectOf(after));
+    return this.#rows.keys(HELD_OBJECTS, { from }, limit).map((rowKey) => {
+      return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyIn(rowKey) };
+    });
+  }
+
+  setHeld(object: ObjectName, { alarmId, missingPages }: HeldObject): void {
+    if (this.#rows.set(HELD_OBJECTS, objectOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
+  }
+
+  deleteHeld(object: ObjectName): void {
+    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectOf(object))) this.#heldCount -= 1;
+  }
+
+  /** Empty if the import has noted nothing. */
+  progress(id: string): string {
+    return this.#rows.get(IMPORTS, id) ?? "";
+  }
+
+  setProgress(id: string, progress: string): void {
+    if (progress === "") this.#rows.delete(IMPORTS, id);
+    else this.#rows.set(IMPORTS, id, progress);
+  }
+
+  openAsks(incarnation: number): number {
+    return this.#askerCount === 0 ? 0 : Number(this.#rows.get(ASKS, encodeNumber(incarnation)) ?? 0);
+  }
+
+  /** The count stops at 0, because asks that were sent below feature level 8 are not counted. */
+  countAsks(incarnation: number, change: number): void {
+    const count = this.openAsks(incarnation) + change;
+    if (count <= 0) this.deleteAsks(incarnation);
+    else if (this.#rows.set(ASKS, encodeNumber(incarnation), String(count))) this.#askerCount += 1;
+  }
+
+  deleteAsks(incarnation: number): void {
+    if (this.#askerCount > 0 && this.#rows.delete(ASKS, encodeNumber(incarnation))) this.#askerCount -= 1;
+  }
+}
+
+/** The object's key in a row key under `heldObjects` or `imports`. */
+export function objectKeyIn(rowKey: string): string {
+  return rowKey.slice(rowKey.indexOf(" ") + 1);
+}

@@ -1,0 +1,119 @@
+/**
+ * Decides which timers, alarms and expiries an import holds back, and releases them at its end
+ * (docs/internals/imports.md).
+ *
+ * Invariants: an import releases only its own objects, and only after it has noted that all of them are in place. A run
+ * that finds this note writes nothing, because it would bring back objects and timers that have ended since.
+ */
+import { hasReason, OpError } from "../../errors.js";
+import type { ImportId, ImportState } from "../../objects/imports.js";
+import type { Operate } from "../../objects/operations.js";
+import type { ShardId } from "../../types/ids.js";
+import { askEach, pagesOfEach, type Successors } from "./successors.js";
+
+const WRITING = "writing";
+/** Followed by the checksum of all records. */
+const WRITTEN = "written ";
+
+export type ObjectName = { readonly type: string; readonly key: string };
+
+/** All shards of the keyspace. These operations do not follow splits by themselves. */
+export interface ImportKeyspace {
+  shardIds(): Promise<readonly ShardId[]>;
+  readonly successors: Successors;
+  readonly operate: Operate;
+}
+
+export class ImportHold {
+  readonly #keyspace: ImportKeyspace;
+  /** Follows the key of the first object through splits. */
+  readonly #operate: Operate;
+  readonly #shardId: ShardId;
+  readonly #id: ImportId;
+  #progress = "";
+  /** False below feature level 8. */
+  isSupported = false;
+  holdsAll = false;
+
+  constructor(keyspace: ImportKeyspace, operate: Operate, shardId: ShardId, id: ImportId) {
+    this.#keyspace = keyspace;
+    this.#operate = operate;
+    this.#shardId = shardId;
+    this.#id = id;
+  }
+
+  /** True if all objects are in place, and only their release remains. */
+  get isWritten(): boolean {
+    return this.#progress.startsWith(WRITTEN);
+  }
+
+  /** Call it before the first page is sent. Without `writes` it only finds out whether holds are supported. */
+  async begin(writes: boolean): Promise<void> {
+    const state = await this.#readState();
+    this.isSupported = state !== undefined;
+    if (state === undefined || !writes) return;
+    const isEmpty = state.isEmpty && (await this.#isKeyspaceEmpty());
+    this.#progress = state.progress;
+    this.holdsAll = isEmpty || state.progress !== "" || state.heldObjects > 0;
+    if (isEmpty) await this.#note(WRITING);
+  }
+
+  /**
+   * Call it when all pages are written. `checksum` covers all records. Resolves to the number of objects that other
+   * imports hold in these shards.
+   */
+  async release(
+    shardIds: readonly ShardId[],
+    isOwn: (object: ObjectName) => boolean,
+    checksum: number,
+  ): Promise<number> {
+    const { successors, operate } = this.#keyspace;
+    if (this.isWritten && this.#progress !== WRITTEN + checksum) {
+      await this.#note(WRITING);
+      const what =
+        "an interrupted import began with the same object but had other records, so this one was not written";
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: run this import again`);
+    }
+    let noted: Promise<void> | undefined;
+    const releasePage = async (shardId: ShardId, after: ObjectName | undefined) => {
+      const held = await operate(shardId, "heldObjects", { after });
+      const own = held.filter(isOwn);
+      for (let objects: readonly ObjectName[] = own; objects.length > 0; ) {
+        noted ??= this.#note(WRITTEN + checksum);
+        await noted;
+        objects = await operate(shardId, "releaseObjects", { objects });
+      }
+      return { page: held.length - own.length, next: held.at(-1) };
+    };
+    let others = 0;
+    const releaseShard = async (shardId: ShardId): Promise<void> => {
+      for await (const count of pagesOfEach(successors, [shardId], releasePage)) others += count;
+    };
+    for (const result of await Promise.allSettled(shardIds.map(releaseShard))) {
+      if (result.status === "rejected") throw result.reason;
+    }
+    await this.#note("");
+    return others;
+  }
+
+  async #readState(): Promise<ImportState | undefined> {
+    try {
+      return await this.#operate(this.#shardId, "importState", this.#id);
+    } catch (error) {
+      if (hasReason(error, "unknownOperation")) return undefined;
+      throw error;
+    }
+  }
+
+  async #isKeyspaceEmpty(): Promise<boolean> {
+    const { successors, shardIds, operate } = this.#keyspace;
+    const statuses = await askEach(successors, await shardIds(), (shardId) => operate(shardId, "status", undefined));
+    return statuses.every(({ objects }) => Object.keys(objects).length === 0);
+  }
+
+  async #note(progress: string): Promise<void> {
+    if (progress === this.#progress) return;
+    await this.#operate(this.#shardId, "noteImport", { ...this.#id, progress });
+    this.#progress = progress;
+  }
+}

@@ -1,0 +1,60 @@
+/** Collects what became of the objects of an import, and names those that it has skipped. */
+import { type PageResult, RecordResult } from "../../objects/imports.js";
+import type { EncodedRecord } from "../../objects/operations.js";
+import { isConditional } from "../../objects/revision.js";
+import { levelNeeded } from "../../types/features.js";
+import type { ObjectName } from "./import-hold.js";
+import { nameOf } from "./record-kinds.js";
+
+/** Names in the warning about skipped objects. */
+const NAMES_MAX = 20;
+
+export class ImportReport {
+  imported = 0;
+  readonly conflicts: ObjectName[] = [];
+  readonly droppedWork: ObjectName[] = [];
+  readonly #onSkipped: ((object: ObjectName) => void) | undefined;
+  /** Without `onSkipped`: the number of skipped objects, and the first names. */
+  #skipped = 0;
+  readonly #names: string[] = [];
+  /** Objects that a shard below feature level 8 has skipped in pages that it wrote in part. */
+  #unnamed = 0;
+
+  constructor(onSkipped: ((object: ObjectName) => void) | undefined) {
+    this.#onSkipped = onSkipped;
+  }
+
+  /** Returns the number of objects that the page has written. */
+  addPage(records: readonly EncodedRecord[], result: PageResult): number {
+    const written = countWritten(result);
+    this.imported += written;
+    if (typeof result === "number" && written > 0) {
+      this.#unnamed += records.length - written;
+      return written;
+    }
+    for (const [at, record] of records.entries()) {
+      const own = typeof result === "number" ? RecordResult.Skipped : result[at];
+      if (own === RecordResult.Skipped) this.addSkipped(record);
+      else if (own === RecordResult.DroppedWork) this.droppedWork.push({ type: record.type, key: record.key });
+    }
+    return written;
+  }
+
+  addSkipped(record: EncodedRecord): void {
+    const object = { type: record.type, key: record.key };
+    if (isConditional(record)) this.conflicts.push(object);
+    else if (this.#onSkipped !== undefined) this.#onSkipped(object);
+    else if (++this.#skipped <= NAMES_MAX) this.#names.push(nameOf(object));
+  }
+
+  *warnings(): Iterable<string> {
+    const more = this.#skipped > NAMES_MAX ? ", and more: the option onSkipped gets all names" : "";
+    if (this.#skipped > 0)
+      yield `the import skipped ${this.#skipped} existing objects: ${this.#names.join(", ")}${more}`;
+    if (this.#unnamed > 0) yield levelNeeded(`naming ${this.#unnamed} of the skipped objects`, "importRules");
+  }
+}
+
+export function countWritten(result: PageResult): number {
+  return typeof result === "number" ? result : result.filter((one) => one !== RecordResult.Skipped).length;
+}
