@@ -1,7 +1,7 @@
 /** Loads TypeScript projects of the shapes that people have. */
 import assert from "node:assert/strict";
 import { symlinkSync } from "node:fs";
-import { createRequire } from "node:module";
+import { createRequire, register } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -207,4 +207,14 @@ test("hosts load objects from TypeScript, also behind JavaScript, and name the p
   ] as const) {
     await assert.rejects(loadApps([join(directory, name)]), { code: "DL_ERR_APP_INVALID", message });
   }
+});
+
+// This test comes last, because its hook cannot be removed.
+test("a module loads under a hook that marks the URLs of modules, as OpenTelemetry's does", async () => {
+  const hook = `export async function resolve(specifier, context, next) {
+    const found = await next(specifier, context);
+    return found.url.includes("app.ts") ? { ...found, url: found.url + "&traced" } : found;
+  }`;
+  register(`data:text/javascript,${encodeURIComponent(hook)}`);
+  assert.deepEqual(await load({ "app.ts": "export const n: number = 1;" }), { n: 1 });
 });

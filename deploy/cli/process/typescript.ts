@@ -36,7 +36,7 @@ const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
 
 /** Node has it from 22.15 on. */
-type RegisterHooks = (hooks: { readonly load: ReturnType<typeof loadHookOf> }) => { deregister(): void };
+type RegisterHooks = (hooks: ReturnType<typeof hooksOf>) => { deregister(): void };
 
 /** Code that gives the files of a bundle the variables of Node's modules, such as `require`. */
 function preludeOf(entry: string): string {
@@ -64,9 +64,9 @@ export async function importTypeScript(path: string): Promise<object> {
   // Stack traces then name the lines of the sources.
   process.setSourceMapsEnabled(true);
   const registerHooks: RegisterHooks | undefined = Reflect.get(Module, "registerHooks");
-  const hooks = registerHooks?.({ load: loadHookOf(url, source) });
+  const hooks = registerHooks?.(hooksOf(url, source));
   if (hooks === undefined) {
-    const code = `export const load = (${loadHookOf})(...${JSON.stringify([url, source])});`;
+    const code = `export const { resolve, load } = (${hooksOf})(...${JSON.stringify([url, source])});`;
     register(`data:text/javascript;base64,${Buffer.from(code).toString("base64")}`);
   }
   try {
@@ -76,10 +76,19 @@ export async function importTypeScript(path: string): Promise<object> {
   }
 }
 
-/** A hook of Node's loader that serves one module from memory. Its text may run in another thread. */
-function loadHookOf(bundleUrl: string, source: string) {
-  return (url: string, context: object, next: (url: string, context: object) => unknown): unknown =>
-    url === bundleUrl ? { format: "module", source, shortCircuit: true } : next(url, context);
+type NextHook = (url: string, context: object) => unknown;
+
+/**
+ * Hooks of Node's loader that serve one module from memory. Their text may run in another thread. `resolve` keeps other
+ * hooks, such as OpenTelemetry's, from changing the URL, after which `load` would not recognize it.
+ */
+function hooksOf(bundleUrl: string, source: string) {
+  return {
+    resolve: (url: string, context: object, next: NextHook): unknown =>
+      url === bundleUrl ? { url, format: "module", shortCircuit: true } : next(url, context),
+    load: (url: string, context: object, next: NextHook): unknown =>
+      url === bundleUrl ? { format: "module", source, shortCircuit: true } : next(url, context),
+  };
 }
 
 async function bundle(entry: string): Promise<string> {
