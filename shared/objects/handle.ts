@@ -4,12 +4,15 @@ import type { WatchedValue } from "../types/watched-value.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
 import type { Message } from "./message.js";
 import type { ObjectAnswer } from "./port.js";
+import { CALL_TRACER } from "./tracing.js";
 import { decodeValue, encodeValue, isPlain } from "./value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 
 /** Sends the calls of a handle to the hosts. */
 export interface HandleTransport {
   call(call: Message): Promise<ObjectAnswer>;
+  /** The keyspace for `drumline:call`. The calls of a transport without it are not traced. */
+  keyspace?(): string | undefined;
   /** Ends when the signal aborts. */
   watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
@@ -44,8 +47,15 @@ class Methods implements ProxyHandler<object> {
 
   get(_: object, name: string | symbol): unknown {
     if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
-    if (name !== "watch") return (...args: unknown[]) => this.#call(name, args);
+    if (name !== "watch")
+      return (...args: unknown[]) => (CALL_TRACER.hasSubscribers ? this.#trace(name, args) : this.#call(name, args));
     return (query: unknown, ...args: unknown[]) => watchOf(this.#callOf(String(query), args), this.#transport);
+  }
+
+  #trace(method: string, args: readonly unknown[]): Promise<unknown> {
+    if (this.#transport.keyspace === undefined) return this.#call(method, args);
+    const context = { keyspace: this.#transport.keyspace(), type: this.#type, key: this.#key, method };
+    return CALL_TRACER.tracePromise(() => this.#call(method, args), context);
   }
 
   /** An async function would cost a frame and a promise more. */

@@ -5,7 +5,14 @@
  *   server.addService(NODE_HOST_SERVICE, serve(NODE_HOST_SERVICE, { propose: async (request) => …, … }, onBug))
  *   const reply = await callUnary(client, NODE_HOST_SERVICE.propose, { shardId: 1, command }, { timeoutMs: 5000 })
  */
-import type { Client, handleServerStreamingCall, handleUnaryCall, Metadata, ServerUnaryCall } from "@grpc/grpc-js";
+import type {
+  Client,
+  ClientReadableStream,
+  handleServerStreamingCall,
+  handleUnaryCall,
+  Metadata,
+  ServerUnaryCall,
+} from "@grpc/grpc-js";
 import { Metadata as EmptyMetadata } from "@grpc/grpc-js";
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
@@ -396,16 +403,27 @@ export async function* callStream<Request, Reply>(
   const { path, requestSerialize, responseDeserialize } = method;
   const metadata = options.metadata ?? new EmptyMetadata();
   const call = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata);
-  const cancel = () => call.cancel();
+  const cancel = () => leaveStream(call);
   options.signal?.addEventListener("abort", cancel, { once: true });
   try {
-    for await (const reply of call) yield reply as Reply;
+    // By default, leaving the loop would destroy the stream with an error.
+    for await (const reply of call.iterator({ destroyOnReturn: false })) yield reply as Reply;
   } catch (error) {
     if (options.signal?.aborted) return;
     throw opErrorOf(error as Parameters<typeof opErrorOf>[0]);
   } finally {
     options.signal?.removeEventListener("abort", cancel);
     call.on("error", () => {}); // the cancellation itself
-    call.cancel();
+    leaveStream(call);
+    call.destroy();
   }
+}
+
+/**
+ * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error. Such
+ * instrumentation goes by the first status that the stream emits, so it is given OK before the cancellation.
+ */
+export function leaveStream(call: Pick<ClientReadableStream<unknown>, "emit" | "cancel">): void {
+  call.emit("status", { code: 0, details: "", metadata: new EmptyMetadata() });
+  call.cancel();
 }

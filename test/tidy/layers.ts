@@ -90,6 +90,8 @@ export const LAYERS: readonly Layer[] = [
       "shared/wire/grpc-status.ts",
       "shared/wire/call-memory.ts",
       "shared/wire/channel.ts",
+      "shared/wire/grpc.ts",
+      "shared/wire/calls.ts",
       "shared/tls/",
     ],
     packages: [...NODE, ...GRPC],
@@ -103,7 +105,7 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
-  { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util"] },
+  { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util", "node:diagnostics_channel"] },
   {
     folder: "shared/client/",
     may: ["shared/"],

@@ -11,6 +11,7 @@ import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
 import { handleOf } from "../../../shared/objects/handle.js";
 import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
+import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
@@ -22,7 +23,7 @@ import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { FinalFailure } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { type Completion, CompletionKind, unknownOutcome } from "../state/task.js";
+import { type Completion, CompletionKind, effectOf, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
 import { encodeResult, refusalAnswer } from "./result.js";
@@ -37,6 +38,7 @@ export interface AttemptParts {
   readonly timers: Pick<Timers, "after">;
   readonly machine: Pick<ShardMachine, "level" | "find" | "definitions">;
   now(): number;
+  keyspace?(): string | undefined;
   mark(task: EffectTask): void;
   /** The attempt blocks the event loop, or has just done so. */
   onBlocks(attempt: Attempt): void;
@@ -59,6 +61,7 @@ export class Attempt implements Scope {
   /** Made when it is first needed, because it costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #reason: Error | undefined;
+  #endTrace: ((reason: Error) => void) | undefined;
   /** Refusals that objects have given to `run`. They do not say that nothing has happened. */
   #foreign: Set<string> | undefined;
 
@@ -94,11 +97,22 @@ export class Attempt implements Scope {
       this.#end(failure(text));
       this.abort(text, "TimeoutError");
     });
-    const settled = this.#inScope(async () => await run(this.#context(), ...(decodeValue(this.task.args) as never[])));
+    const call = async () => await run(this.#context(), ...(decodeValue(this.task.args) as never[]));
+    const settled = this.#inScope(EFFECT_TRACER.hasSubscribers ? () => this.#trace(call) : call);
     settled.then(
       (value) => this.#returned(value),
       (error) => this.#threw(error),
     );
+  }
+
+  /** The trace ends with the attempt, because a `run` that ignores its signal may never settle. */
+  #trace(call: () => Promise<unknown>): Promise<unknown> {
+    const { type, key } = this.task;
+    const context = { keyspace: this.#parts.keyspace?.(), type, key, name: effectOf(this.task), attempt: this.number };
+    const aborted = new Promise<never>((_, reject) => {
+      this.#endTrace = reject;
+    });
+    return EFFECT_TRACER.tracePromise(() => Promise.race([call(), aborted]), context);
   }
 
   /** Aborts the signal. It runs listeners of the application. */
@@ -106,6 +120,7 @@ export class Attempt implements Scope {
     this.state = "ended";
     this.#timer?.cancel();
     this.#reason ??= new DOMException(text, name);
+    this.#endTrace?.(this.#reason);
     const controller = this.#controller;
     if (controller !== undefined) this.#inScope(() => controller.abort(this.#reason));
   }

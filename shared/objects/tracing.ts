@@ -1,0 +1,28 @@
+/** The tracing channels of objects (docs/operate/tracing.md). Their names and contexts are a public interface. */
+import { type TracingChannel, tracingChannel } from "node:diagnostics_channel";
+
+interface TracedObject {
+  /** Undefined on a host that knows no keyspace for the object, as in `TestObjects`. */
+  readonly keyspace: string | undefined;
+  readonly type: string;
+  readonly key: string;
+}
+
+interface CallTrace extends TracedObject {
+  readonly method: string;
+}
+
+interface EffectTrace extends TracedObject {
+  readonly name: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+}
+
+/** Check `hasSubscribers` before making a context, so that an untraced call allocates nothing. */
+interface Tracer<Context extends object> extends Pick<TracingChannel<unknown, Context>, "start"> {
+  readonly hasSubscribers: boolean;
+  tracePromise<Result>(run: () => Promise<Result>, context: Context): Promise<Result>;
+}
+
+export const CALL_TRACER = tracingChannel("drumline:call") as Tracer<CallTrace>;
+export const EFFECT_TRACER = tracingChannel("drumline:effect") as Tracer<EffectTrace>;
