@@ -35,7 +35,7 @@ import {
 
 export { isPlain, type Plain, type Tree };
 
-const Tag = {
+export const Tag = {
   Undefined: 0,
   Null: 1,
   False: 2,
@@ -298,6 +298,13 @@ export class ValueWriter {
     return this;
   }
 
+  /** Bytes without a length, given as characters up to U+00FF. */
+  rawLatin1(value: string): this {
+    this.#room(value.length);
+    this.#length += this.#bytes.write(value, this.#length, "latin1");
+    return this;
+  }
+
   #put(value: Uint8Array): void {
     const { length } = value;
     const bytes = this.#bytes;
@@ -550,6 +557,11 @@ export class ValueReader {
     const length = this.varint();
     const at = this.#take(length);
     return this.#latin1(at, length);
+  }
+
+  /** The bytes that were read since the offset `start`, as characters up to U+00FF. */
+  latin1Since(start: number): string {
+    return this.#latin1(start, this.#at - start);
   }
 
   #latin1(at: number, length: number): string {

@@ -42,7 +42,7 @@ import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js
 import { type FinalFailure, replaceEntry } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
-import type { Stored } from "../state/stored-object.js";
+import { Stored } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
 import { objectOf } from "../state/task-store.js";
 import { revisionOf } from "./revision.js";
@@ -276,16 +276,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
   const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
   const alarmMs = alarmOf(wakeAt, definition);
-  const stored = {
-    type: definition.name,
-    key,
-    state: value,
-    revision,
-    version,
-    size: 0,
-    refs: undefined,
-    hash: undefined,
-  };
+  const stored = new Stored({ type: definition.name, key, revision, version, size: 0 }, value);
   const imported = { definition, level: machine.level, version };
   const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { encodeRowKey } from "../../../shared/objects/order.js";
 import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import type { Stored } from "../state/stored-object.js";
+import { Stored } from "../state/stored-object.js";
 import { RowDraft } from "./row-draft.js";
 
 const keyOf = (n: number): string => encodeRowKey(n, "key");
@@ -32,7 +32,7 @@ function draftOf(size: number) {
     incarnation: 0,
     baseVersion: 0,
   };
-  const stored: Stored = { type: "t", key: "k", state: {}, revision: 1, version: 1, size: 0, refs, hash: undefined };
+  const stored = new Stored({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs);
   return { draft: new RowDraft(data, stored), rows, work };
 }
 

@@ -32,7 +32,7 @@ import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js"
 import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
 import { FIRST_LEVEL } from "./entry.js";
 
-const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
+export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
 
 /** How far the elements of an array may have moved between two changes, to be found again. */

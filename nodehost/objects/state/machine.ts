@@ -57,6 +57,7 @@ import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange, storesNothing } from "./outcome.js";
+import { patchState } from "./patch-state.js";
 import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
@@ -781,10 +782,12 @@ function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
   return { type: r.text(), key: r.text() };
 }
 
-function readState(stateChange: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {
+function readState(stateChange: number, before: Stored | undefined, reader: ValueReader, end: number): Tree | string {
   if (stateChange === StateChange.Whole) return readTree(reader);
   if (stateChange !== StateChange.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);
+  const patched = typeof before.content === "string" ? patchState(before.content, reader, end) : undefined;
+  if (patched !== undefined) return patched;
   let { state } = before;
   while (reader.offset < end) state = readChanges(state, reader);
   return state;

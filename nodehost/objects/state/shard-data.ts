@@ -258,7 +258,7 @@ export class ShardData {
     const old = before?.refs?.entries ?? [];
     const entries = this.#keepsVersions ? this.indexSets.index(after, old, values) : this.#index(after, old, values);
     const refs = refsOf(heads, entries, incarnation, base === version ? 0 : base);
-    this.#objects.set(type, key, new Stored(after, after.state, refs));
+    this.#objects.set(type, key, new Stored(after, after.content, refs));
   }
 
   remove(stored: Stored | undefined): void {
@@ -321,7 +321,7 @@ export class ShardData {
   #setEntries(stored: Stored, entries: readonly string[]): void {
     const { collections = [], incarnation = 0, baseVersion = 0 } = stored.refs ?? {};
     const refs = refsOf(collections, entries, incarnation, baseVersion);
-    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, new Stored(stored, stored.state, refs));
+    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, new Stored(stored, stored.content, refs));
   }
 
   #changed(old: CollectionHead | undefined, change: CollectionChange, index: number): CollectionHead {

@@ -13,8 +13,13 @@ import { memoryOf } from "../table/heap-size.js";
 import type { ObjectKind } from "../table/object-table.js";
 import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
 
+/** A state up to this size stays encoded until it is used. A larger one gains little from that. */
+const LAZY_BYTES_MAX = 4_096;
+
+type Head = Pick<Stored, "type" | "key" | "revision" | "version" | "size">;
+
 /**
- * One object at one revision. Never changed, apart from the cached hash.
+ * One object at one revision. Never changed, apart from the cached hash and the form of its state.
  *
  * A class, because V8 pretenures literals: once most objects of one literal have survived, as in a load, it creates all
  * later ones in the old generation. Each revision would then keep its state alive until a full collection.
@@ -22,7 +27,8 @@ import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
 export class Stored {
   readonly type: string;
   readonly key: string;
-  readonly state: Tree;
+  /** The state, or its encoding with one character per byte until `state` is first read. */
+  content: Tree | string;
   readonly revision: number;
   /** Version of the definition that wrote the state. */
   readonly version: number;
@@ -32,15 +38,24 @@ export class Stored {
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
 
-  constructor(head: Omit<Stored, "state" | "refs" | "hash">, state: Tree, refs?: ObjectRefs) {
+  constructor(head: Head, content: Tree | string, refs?: ObjectRefs) {
     this.type = head.type;
     this.key = head.key;
-    this.state = state;
+    this.content = content;
     this.revision = head.revision;
     this.version = head.version;
     this.size = head.size;
     this.refs = refs;
   }
+
+  get state(): Tree {
+    if (typeof this.content === "string") this.content = readTree(readerOf(this.content));
+    return this.content;
+  }
+}
+
+function readerOf(encoded: string): ValueReader {
+  return new ValueReader(Buffer.from(encoded, "latin1"));
 }
 
 /** References to the rows of an object, so that a replica can remove them without the application. */
@@ -85,8 +100,10 @@ export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
   return writeBody(w.text(stored.type).text(stored.key), stored);
 }
 
-function writeBody(w: ValueWriter, { revision, version, size, state, refs }: Stored): ValueWriter {
-  w.varint(revision).varint(version).varint(size).exact(state);
+function writeBody(w: ValueWriter, { revision, version, size, content, refs }: Stored): ValueWriter {
+  w.varint(revision).varint(version).varint(size);
+  if (typeof content === "string") w.rawLatin1(content);
+  else w.exact(content);
   if (refs === undefined) return w;
   w.varint(refs.collections.length);
   for (const head of refs.collections) {
@@ -132,7 +149,14 @@ export function hashOfObject(content: Uint8Array): number {
 
 function readBody(r: ValueReader, type: string, key: string): Stored {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
-  return new Stored(head, readTree(r), r.isAtEnd ? undefined : readRefs(r));
+  const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readTree(r);
+  return new Stored(head, content, r.isAtEnd ? undefined : readRefs(r));
+}
+
+function readEncodedState(r: ValueReader): string {
+  const start = r.offset;
+  skipTree(r);
+  return r.latin1Since(start);
 }
 
 /** The references must be the rest of the input. */
@@ -158,6 +182,8 @@ export function objectKind(): ObjectKind<Stored> {
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
+    leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipTree(readerOf(content)) : 0),
+    // This decodes the state, so that its first use cannot make it heavier than the cache has counted.
     memoryOf({ key, state, refs }) {
       const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
       return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };

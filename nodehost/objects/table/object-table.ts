@@ -36,6 +36,8 @@ const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 export interface ObjectKind<Value> extends ValueKind<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
+  /** A lower bound of the heap that `memoryOf` would count, for which the value need not be decoded. */
+  leastHeapOf?(value: Value): number;
 }
 
 /** A value that rests as a tree. */
@@ -372,8 +374,8 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
 }
 
 /** Undefined unless the value rests as a tree. */
-function treeOf<Value>(kind: ValueKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
-  if (encodedBytes <= SMALL_BYTES) return undefined;
+function treeOf<Value>(kind: ObjectKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
+  if (encodedBytes <= SMALL_BYTES || !restsAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
   const memory = kind.memoryOf(value);
   const isTree = restsAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
   return isTree ? new Tree(value, { ...memory, encodedBytes }) : undefined;

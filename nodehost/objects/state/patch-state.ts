@@ -1,0 +1,90 @@
+/**
+ * Applies the changes of draft.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
+ * object. It handles only changes that replace existing fields and elements. An encoded state is a string with one
+ * character per byte.
+ *
+ * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between the
+ * two by the content of its own cache, so any difference would make replicas diverge.
+ */
+import { EXACT, encodeWith, Tag, ValueReader } from "../../../shared/objects/value.js";
+import { latin1Of } from "../table/port.js";
+import { Op } from "./draft.js";
+
+/** Each command of an outcome takes one pass over the state. For more commands than this, decoding once is cheaper. */
+const PASSES_MAX = 4;
+
+/** Reads the changes up to the offset `end`. If it cannot apply them, it returns undefined and rewinds `changes`. */
+export function patchState(encoded: string, changes: ValueReader, end: number): string | undefined {
+  const start = changes.offset;
+  let state: string | undefined = encoded;
+  for (let passes = 0; state !== undefined && changes.offset < end; passes++)
+    state = passes < PASSES_MAX ? new Patch(state, changes).apply() : undefined;
+  if (state === undefined) changes.seek(start);
+  return state;
+}
+
+/** One pass over a state. */
+class Patch {
+  readonly #encoded: string;
+  readonly #old: ValueReader;
+  readonly #changes: ValueReader;
+  /** The new state, up to the offset `#copied` of the old one. */
+  #result = "";
+  #copied = 0;
+
+  constructor(encoded: string, changes: ValueReader) {
+    this.#encoded = encoded;
+    this.#old = new ValueReader(Buffer.from(encoded, "latin1"));
+    this.#changes = changes;
+  }
+
+  apply(): string | undefined {
+    return this.#patchContainer() ? this.#result + this.#encoded.slice(this.#copied) : undefined;
+  }
+
+  /** Leaves the reader of the old state somewhere inside the container. */
+  #patchContainer(): boolean {
+    const [old, changes] = [this.#old, this.#changes];
+    const tag = old.u8();
+    const hasKeys = tag === Tag.Object || tag === Tag.Dictionary;
+    if (!hasKeys && tag !== Tag.Array) return false;
+    const count = old.varint();
+    let next = 0;
+    for (let op = changes.u8(); op !== Op.End; op = changes.u8()) {
+      if (op !== Op.Set && op !== Op.Into) return false;
+      const position = changes.varint();
+      if (position < next || position >= count) return false;
+      this.#skipToValue(position - next, hasKeys);
+      if (!this.#patchValue(op)) return false;
+      next = position + 1;
+    }
+    return true;
+  }
+
+  /** Leaves the reader of the old state after the value. */
+  #patchValue(op: number): boolean {
+    const start = this.#old.offset;
+    if (op === Op.Into && !this.#patchContainer()) return false;
+    this.#old.seek(start);
+    this.#skipValue();
+    if (op === Op.Set) {
+      // Copying the bytes of the change would not do: a proxy may have listed integer keys in another order.
+      const value = encodeWith(this.#changes.value(), "state", EXACT);
+      this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
+      this.#copied = this.#old.offset;
+    }
+    return true;
+  }
+
+  #skipToValue(partsBefore: number, hasKeys: boolean): void {
+    for (let left = partsBefore; left >= 0; left--) {
+      if (hasKeys) this.#old.skipBlob();
+      if (left > 0) this.#skipValue();
+    }
+  }
+
+  #skipValue(): void {
+    if (this.#encoded.charCodeAt(this.#old.offset) === Tag.Hole) this.#old.u8();
+    else this.#old.skipValue();
+  }
+}
