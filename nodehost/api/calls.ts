@@ -4,6 +4,7 @@
  */
 
 import type { Env } from "../../shared/env/env.js";
+import type { JobLimit, MemoryGate } from "../../shared/env/shard-queue.js";
 import { SLOW_RUN_MS } from "../../shared/env/slow-calls.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytes, inputList } from "../../shared/input/input-bytes.js";
@@ -203,15 +204,37 @@ export class Calls {
 
   /** Queries the state machine as it is. */
   lookup(shardId: ShardId, query: unknown): unknown {
-    const { rsm } = this.running(shardId);
-    // The object layer asks with functions, and times its queries itself.
-    if (typeof query === "function") return rsm.lookup(query);
+    return this.#lookup(this.running(shardId), query);
+  }
+
+  /**
+   * Like `lookup`, but returns a promise if the query must wait for its turn. It fails if the replica stops meanwhile,
+   * because the next start may have a state from before the read index.
+   */
+  lookupInTurn(shardId: ShardId, query: unknown, limit: JobLimit, gate?: MemoryGate): unknown {
+    const replica = this.running(shardId);
+    const isImmediate = gate === undefined && (isOfObjects(replica, query) || replica.lookups.isFree);
+    return isImmediate ? this.#lookup(replica, query) : this.#queueLookup(replica, query, limit, gate);
+  }
+
+  #queueLookup(replica: Replica, query: unknown, limit: JobLimit, gate: MemoryGate | undefined): Promise<unknown> {
+    const find = (): unknown => {
+      if (!replica.working) throw replica.whyNotWorking();
+      return this.#lookup(replica, query);
+    };
+    return replica.lookups.call(find, limit, gate);
+  }
+
+  #lookup(replica: Replica, query: unknown): unknown {
+    const { rsm, shardId } = replica;
+    if (isOfObjects(replica, query)) return rsm.lookup(query);
     const startMs = this.#env.now();
     try {
       return rsm.lookup(query);
     } finally {
       const endMs = this.#env.now();
       const runMs = endMs - startMs;
+      replica.lookups.charge(runMs);
       if (runMs >= SLOW_RUN_MS)
         this.#engine.slowCalls.log({ shardId, method: "lookup", runMs: Math.round(runMs) }, endMs);
     }
@@ -393,8 +416,9 @@ export class Calls {
   }
 
   #request(kind: RequestKind, shardId: ShardId, options?: ProposalOptions, count = 1): RequestState {
-    const deadlineMs = this.#env.now() + timeoutOf(options);
-    const request = new RequestState(kind, shardId, deadlineMs, count);
+    const timeoutMs = timeoutOf(options);
+    const request = new RequestState(kind, shardId, this.#env.now() + timeoutMs, count);
+    request.timeoutMs = timeoutMs;
     request.notifyCommit = options?.notifyCommit ?? false;
     request.isRemote = options?.isRemote === true;
     request.onlyDeletes = options?.onlyDeletes === true;
@@ -416,6 +440,11 @@ export async function completed(request: RequestState): Promise<{ readonly index
   const outcome = await request.completed;
   if (outcome.code !== "completed") throw errorOf(outcome);
   return outcome;
+}
+
+/** The object layer asks with functions, and times and queues its queries itself. */
+function isOfObjects(replica: Replica, query: unknown): boolean {
+  return typeof query === "function" && replica.holdsObjects;
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {

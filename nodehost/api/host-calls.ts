@@ -4,6 +4,7 @@
  */
 
 import type { MetricFamily } from "../../shared/env/env.js";
+import type { JobLimit, MemoryGate } from "../../shared/env/shard-queue.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
@@ -533,7 +534,17 @@ export abstract class HostCalls {
     if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
     await completed(request);
-    return this.calls.readLocal(request, query);
+    return this.calls.lookupInTurn(shardId, query, { deadlineMs: request.deadlineMs, signal: options?.signal });
+  }
+
+  /** See `Calls.lookupInTurn`. @internal */
+  lookupInTurn(shardId: ShardId, query: unknown, limit: JobLimit, gate?: MemoryGate): unknown {
+    return this.calls.lookupInTurn(shardId, query, limit, gate);
+  }
+
+  /** True if a query of the shard need not wait for its turn. @internal */
+  mayLookUpNow(shardId: ShardId): boolean {
+    return this.calls.running(shardId).lookups.isFree;
   }
 
   /** See `Calls.prefetch`. @internal */

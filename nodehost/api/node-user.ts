@@ -61,7 +61,7 @@ export class NodeUser {
     if (cold !== undefined) await cold;
     const request = this.readIndex(options);
     await completed(request);
-    return this.readLocalNode(request, query);
+    return this.#calls.lookupInTurn(this.shardId, query, { deadlineMs: request.deadlineMs, signal: options?.signal });
   }
 
   /** Like `NodeHost.staleRead`. */

@@ -14,6 +14,7 @@
 
 import { createHash } from "node:crypto";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { ShardQueue } from "../../shared/env/shard-queue.js";
 import type { Slicer } from "../../shared/env/slicer.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
@@ -124,6 +125,8 @@ class Reader {
 
 interface Watched {
   readonly readers: Set<Reader>;
+  /** For first queries, and for those that were cheap the last time. */
+  readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
   /** Applied index at the last look, and the time since which nothing shows that the replica follows its shard. */
@@ -162,7 +165,7 @@ export class StateWatches {
             const change = await changes.next();
             if (change.done === true) return change;
             try {
-              const value = await lookUp(() => this.#askInTurn(change.value, query, reader));
+              const value = await this.#askInTurn(change.value, query, reader, lookUp);
               if (value !== NOTHING) return { done: false, value: { value, index: reader.seen ?? 0 } };
             } catch (error) {
               await changes.throw(error);
@@ -220,11 +223,16 @@ export class StateWatches {
     if (reader.end !== "left") throw reader.end;
   }
 
+  #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: LookUp): Promise<unknown> {
+    const ask = (): unknown => this.#ask(replica, query, reader);
+    const queue = reader.costMs <= COSTLY_MS ? this.#watched.get(replica)?.queue : undefined;
+    return queue === undefined ? lookUp(() => this.#askInBackground(ask)) : queue.call(ask, undefined, lookUp);
+  }
+
   /** Costly queries share one place in the slicer's queue, so that a thousand of them do not starve a snapshot. */
-  #askInTurn(replica: Replica, query: unknown, reader: Reader): unknown {
-    if (reader.costMs <= COSTLY_MS) return this.#ask(replica, query, reader);
+  #askInBackground(ask: () => unknown): Promise<unknown> {
     const turn = this.#costlyTail.then(() => this.#slicer.nextStep("background"));
-    const answer = turn.then(() => this.#ask(replica, query, reader));
+    const answer = turn.then(ask);
     // The next query does not wait for an asynchronous answer, only for the synchronous part of this one.
     this.#costlyTail = turn.then(forget);
     return answer;
@@ -277,7 +285,8 @@ export class StateWatches {
     const readers = new Set([reader]);
     const nowMs = this.#env.now();
     const { applied } = replica.rsm;
-    this.#watched.set(replica, { readers, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
+    const queue = new ShardQueue(this.#slicer.calls, replica.shardId);
+    this.#watched.set(replica, { readers, queue, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
     replica.onStateChange = () => {
       for (const other of readers) other.onStateChange();
     };

@@ -5,6 +5,7 @@
  */
 
 import { PHRASES } from "../../shared/codec/older-peers.js";
+import { ShardQueue } from "../../shared/env/shard-queue.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
@@ -19,7 +20,7 @@ import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
-import type { Capacity } from "./capacity/capacity.js";
+import { type Capacity, writerOf } from "./capacity/capacity.js";
 import { HeldProposals, type Proposal } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
@@ -105,6 +106,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #asked = false;
   readonly #applyLoop: ApplyLoop;
   /** These are created on demand, because most replicas never need them. */
+  #lookups: ShardQueue | undefined;
   #held: HeldProposals | undefined;
   #restorer: Restorer | undefined;
   #removalGrace: RemovalGrace | undefined;
@@ -132,13 +134,23 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   get #tracker(): RequestTracker {
-    this.#requests ??= new RequestTracker(this, this.#ports, this.#counts);
+    this.#requests ??= new RequestTracker(this, this.#ports, this.#counts, this.#ports.slicer.calls.meter);
     return this.#requests;
   }
 
   get #grace(): RemovalGrace {
     this.#removalGrace ??= new RemovalGrace(this, this.#ports);
     return this.#removalGrace;
+  }
+
+  /** The queries that wait for their turn to call `lookup`. */
+  get lookups(): ShardQueue {
+    this.#lookups ??= new ShardQueue(this.#ports.slicer.calls, this.shardId);
+    return this.#lookups;
+  }
+
+  get holdsObjects(): boolean {
+    return writerOf(this) === "objects";
   }
 
   get isRestoring(): boolean {
@@ -309,7 +321,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
-      tracker.overload(commands);
+      tracker.overload(commands) ??
+      (tracker.applyWait.isBacklogged ? this.#checkApplyWait(request, type) : undefined);
     if (refusal !== undefined) return refusal;
     // Commands and barriers keep their order. A membership change need not, and a repair must not wait for a burst.
     const isBehindHeld = this.#held !== undefined && this.#held.size > 0 && type !== EntryType.ConfigChange;
@@ -318,6 +331,16 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     }
     this.#enqueue(request, type, commands, session);
     return undefined;
+  }
+
+  /** A command cannot be taken out of the log, so this is the last moment to reject one that would be applied too late. */
+  #checkApplyWait({ count, timeoutMs, notifyCommit }: RequestState, type: EntryType): OpError | undefined {
+    // The commands of objects have run already, and a caller that waits for the commit does not wait for `update`.
+    if (type !== EntryType.Application || notifyCommit || this.holdsObjects) return undefined;
+    const { applyWait, proposals } = this.#tracker;
+    const ahead = Math.max(proposals.size, this.raft.commit - this.rsm.applied);
+    const nowMs = this.#ports.env.now();
+    return applyWait.exceeds(ahead, timeoutMs, nowMs) ? applyWait.reject(count, timeoutMs, nowMs) : undefined;
   }
 
   #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
@@ -469,6 +492,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Phase 3: applies entries for at most `budgetMs`. Returns true if more are waiting. */
   apply(budgetMs: number): boolean {
     return this.working && !this.isRestoring && this.#applyLoop.run(budgetMs);
+  }
+
+  /** Counts the time of `apply` as a cost of this host's calls, unless the replica only follows other hosts. */
+  chargeApply(tookMs: number): void {
+    if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
   }
 
   // Results from the state machine (RsmSink).
@@ -645,6 +673,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   onApplied(): void {
     const { applied } = this.rsm;
     if (!this.working || applied <= this.#reportedApplied || this.isRestoring) return;
+    this.#requests?.measureApplying(applied - this.#reportedApplied, this.raft.commit > applied);
     this.#reportedApplied = applied;
     this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);

@@ -104,8 +104,11 @@ export class TurnLoop {
     this.#counts.turns += 1;
     this.#counts.steps += ready.length;
     const unfinished = runTurn(ready, context, (replica) => this.#settle(replica));
-    if (unfinished.length > 0) this.#pace.begin();
-    for (const replica of unfinished) this.add(replica);
+    if (unfinished.length > 0) {
+      this.#pace.begin();
+      for (const replica of unfinished) this.add(replica);
+      this.#ready = [...new Set([...unfinished, ...this.#ready])];
+    }
     if (hosts.settlePulses(nowMs)) context.transport.flush();
     this.hostsChanged();
     return ready.length;

@@ -13,6 +13,7 @@ const GROUP_REPLICAS = 128;
 
 export interface TurnPart extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
+  chargeApply?(tookMs: number): void;
 }
 
 export interface TurnContext {
@@ -30,7 +31,8 @@ export interface TurnContext {
 }
 
 /**
- * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply.
+ * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply, first
+ * those that got no time. The next turn keeps that order, or a slow `update` would starve the shards behind it.
  * - step: passes messages, ticks, proposals and reads to each Raft core.
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.
@@ -45,6 +47,7 @@ export interface TurnContext {
  * A large turn runs the phases for one group of replicas after the other, and persists with the last group.
  */
 export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnContext, settle: (part: R) => void): R[] {
+  const skipped: R[] = [];
   const unfinished: R[] = [];
   const startMs = context.now();
   let nowMs = startMs;
@@ -68,18 +71,21 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
     for (const replica of group) {
       const takesTime = replica.rsm.backlog > 0;
       const late = nowMs > endMs;
-      if (late || replica.apply(context.applyBudgetMs)) unfinished.push(replica);
+      if (late) skipped.push(replica);
+      else if (replica.apply(context.applyBudgetMs)) unfinished.push(replica);
       if (takesTime && !late) nowMs = endOfApply(replica, nowMs, context);
     }
     leftMs = endMs - nowMs;
     for (const replica of group) settle(replica);
   }
-  return unfinished;
+  return skipped.length === 0 ? unfinished : [...skipped, ...unfinished];
 }
 
 /** Returns the present time. The budget is checked between two updates, so only a slow update exceeds it by far. */
-function endOfApply({ shardId }: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
+function endOfApply(replica: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
+  const { shardId } = replica;
   const endMs = now();
+  replica.chargeApply?.(endMs - startMs);
   if (endMs - startMs >= SLOW_RUN_MS)
     slowCalls.log({ shardId, method: "update", runMs: Math.round(endMs - startMs) }, endMs);
   return endMs;

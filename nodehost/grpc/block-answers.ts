@@ -74,7 +74,7 @@ export class BlockAnswers implements CallBatch {
   }
 
   async lookUp<Query extends Positioned>(
-    queries: readonly Query[],
+    queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {
     for (const query of queries) {

@@ -14,6 +14,7 @@ import type { SessionState } from "../../shared/types/session.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
+import { timeoutOf } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { Session } from "../api/session.js";
 import { errorOf, type RequestResult } from "../engine/index.js";
@@ -32,7 +33,7 @@ export interface CallLimit {
   readonly signal?: AbortSignal;
   /** Metadata of the gRPC call, or of the whole call stream. */
   readonly metadata: Metadata;
-  readonly bytes: Pick<CallBytes, "lookUp" | "setAnswer" | "sibling">;
+  readonly bytes: Pick<CallBytes, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
 
 export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
@@ -139,14 +140,21 @@ export class DataCalls {
     if (cold !== undefined) await cold;
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
     if (state !== undefined) completedOf(await state.completed);
-    const find = () =>
-      state === undefined ? this.#host.staleRead(shardId, query) : this.#host.readLocalNode(state, query);
+    const deadlineMs = state?.deadlineMs ?? this.#env.now() + timeoutOf(options);
     try {
-      const { data, found } = foundToWire(await limit.bytes.lookUp(find));
+      const { data, found } = foundToWire(await this.#lookUp(shardId, query, deadlineMs, limit));
       return { data, found, applied: this.#host.appliedIndex(shardId) };
     } catch (error) {
       throw this.#lookupError(shardId, error);
     }
+  }
+
+  #lookUp(shardId: number, query: Uint8Array, deadlineMs: number, { bytes, signal }: CallLimit): unknown {
+    const host = this.#host;
+    // Most queries wait neither for memory nor for their turn, and are spared the promises of the queue.
+    if (bytes.nextTurn === undefined && host.mayLookUpNow(shardId))
+      return bytes.lookUp(() => host.staleRead(shardId, query));
+    return host.lookupInTurn(shardId, query, { deadlineMs, signal }, (find) => bytes.lookUp(find));
   }
 
   /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */

@@ -319,11 +319,13 @@ class HostObjects implements ObjectCalls {
         }
       },
       lineage: () => host.getShardInfo(shardId, { skipStateHash: true }).lineage,
+      keyspace: () => host.registry?.keyspaceOf(shardId),
       capacity: host.capacity.of(shardId),
       propose: (entry, timeoutMs, settled, onlyDeletes = false) =>
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),
       // A request that fails is made again at the next start of the replica.
       compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
+      slices: host.slicer.calls,
       nextStep: () => host.slicer.nextStep("background"),
       explainUnknown: (error) => this.#refuse(shardId, error),
       readPoint: (options) => host.syncRead(shardId, isThis, { isRemote, ...options }),

@@ -3,6 +3,7 @@
  * events of the state machine. It lives as long as that machine.
  */
 
+import { CallSlices } from "../../shared/env/call-slices.js";
 import type { ErrorCode } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { Admission } from "./calls/admission.js";
@@ -39,6 +40,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const running = { ...replica, time: () => clock.now() };
   const crashGuard = new CrashGuard(replica, marker, () => election.wakeJobs());
   const counters = new MethodCounters(application.countsKeys);
+  const slices = replica.slices ?? new CallSlices(replica.env);
 
   // Messages between shards.
   const waiting = new WaitList();
@@ -48,22 +50,22 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   // Commands and tasks.
   const expirer = new Expirer(running, application.effects);
   const expiry = new ExpiryWaits(replica, election, expirer);
-  const executor = new Executor(running, { election, application, courier, crashGuard, counters, expiry });
+  const executor = new Executor(running, { election, application, courier, crashGuard, counters, expiry, slices });
   const scheduler = new Scheduler(running, { election, executor, crashGuard, waiting, expirer });
   const maintenance = new Maintenance(replica, election, application);
 
   // Calls and operations.
   const splitCalls = new SplitCalls(replica);
   const admission = new Admission(replica, application, counters);
-  const reads = new Reads(replica, { application, admission, counters, expiry, splitCalls });
+  const reads = new Reads(replica, { application, admission, counters, expiry, splitCalls, slices });
   const delays = () => [...courier.delays(), ...scheduler.delays()];
   const operated = { replica, application, inbox, expiry, reads, delays };
-  const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated });
+  const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated, slices });
 
   // Effects, which make calls themselves.
   const inside = new InsideCalls(running, (call, options) => calls.call(call, options));
   const called = () => expirer.calledEffects();
-  const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called });
+  const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
 
   const gauge = new ShardGauge(replica, { scheduler, courier, effects, waiting, splitCalls });
   election.drive([scheduler.job, courier.job, clock.job, maintenance.job, effects.job]);

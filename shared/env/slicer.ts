@@ -7,13 +7,17 @@
  * A round runs the timers and handles the input that has arrived, so its length tells how busy the process is. Slices
  * grow with the rounds, and an idle process gives them nearly all its time.
  *
+ * Application code that callers wait for is part of the rounds, and has its own budget in each (`calls`).
+ *
  * Invariants:
  * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair ends.
  * - Raft comes before the shares. No heartbeat is sent or answered during a slice, so a slice and a round together stay
  *   within `silenceMaxMs`, which follows from the shortest election timeout.
  */
+
 import { defined } from "../assert.js";
 import type { Sliced } from "../sliced.js";
+import { CallSlices } from "./call-slices.js";
 import type { Counter, Env, TimerHandle } from "./env.js";
 
 /** `urgent`: callers wait for the work, or a shard lacks a replica until it ends. */
@@ -36,6 +40,7 @@ const JOBS_MAX = 32;
 const SIMULATED_STEPS = 6;
 
 export class Slicer {
+  readonly calls: CallSlices;
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #seconds: Counter;
   readonly #waiting: Record<Priority, (() => void)[]> = { urgent: [], background: [] };
@@ -54,6 +59,7 @@ export class Slicer {
   constructor(env: Pick<Env, "now" | "timers" | "metrics">, silenceMaxMs: number) {
     this.#env = env;
     this.#silenceMaxMs = silenceMaxMs;
+    this.calls = new CallSlices(env, () => this.#silenceMaxMs);
     this.#seconds = env.metrics.counter(
       "drumline_background_seconds_total",
       "Time of the event loop that snapshots, splits, backups, exports, hashes, index fills and plans have taken",
@@ -181,6 +187,7 @@ export class Slicer {
     this.#slice = undefined;
     this.#endedMs = this.#env.now();
     this.#lastMs = this.#endedMs - beganMs;
+    this.calls.exclude(this.#lastMs);
     this.#seconds.add(this.#lastMs / 1_000);
     // At least `LEAST_MS`, so that the priorities also take turns in simulated time.
     this.#urgentLeadMs += ((priority === "urgent" ? 1 : -1) * Math.max(LEAST_MS, this.#lastMs)) / SHARES[priority];

@@ -85,7 +85,7 @@ export interface CallBatch extends Recipient {
   /** Like `fail` for each call, at the cost of one. No call of the batch may have ended. */
   failAll?(error: unknown): void;
   /** Ends each of these queries with what `find` returns or throws, when there is memory for that. Never rejects. */
-  lookUp<Query extends Positioned>(queries: readonly Query[], find: (query: Query) => ObjectAnswer): Promise<void>;
+  lookUp<Query extends Positioned>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
 }
 
 /** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */

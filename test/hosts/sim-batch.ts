@@ -42,7 +42,7 @@ export class SimBatch implements CallBatch {
   }
 
   async lookUp<Query extends Positioned>(
-    queries: readonly Query[],
+    queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {
     for (const query of queries) {

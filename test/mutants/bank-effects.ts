@@ -210,8 +210,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "expired-object-answers-query",
     file: "nodehost/objects/calls/calls.ts",
-    find: "if (this.#parts.expiry.isNeeded) ready =",
-    replace: "if (false) ready =",
+    find: "if (this.#parts.expiry.isNeeded)",
+    replace: "if (false)",
     invariant: "a query sees an object that is long past its expiry",
   },
   {

@@ -36,6 +36,7 @@ const PURE = [
 /** Files with types of the environment and of ports, without code. */
 const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
 const SLICER = "shared/env/slicer.ts";
+const CALL_QUEUES = ["shard-queue", "queue-wait", "overload-meter"].map((name) => `shared/env/${name}.ts`);
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
@@ -150,7 +151,16 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "nodehost/engine/",
-    may: [...PURE, ...PORTS, ...ENGINE_PORTS, SLICER, "shared/env/slow-calls.ts", "nodehost/raft/", "nodehost/rsm/"],
+    may: [
+      ...PURE,
+      ...PORTS,
+      ...ENGINE_PORTS,
+      SLICER,
+      ...CALL_QUEUES,
+      "shared/env/slow-calls.ts",
+      "nodehost/raft/",
+      "nodehost/rsm/",
+    ],
     packages: [],
   },
   { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },

@@ -241,7 +241,7 @@ function machineOf({ rsm }: HostedReplica): DeletingMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
-function writerOf(replica: HostedReplica): Writer {
+export function writerOf(replica: HostedReplica): Writer {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }
 

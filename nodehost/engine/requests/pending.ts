@@ -41,6 +41,10 @@ export class PendingProposals {
     return this.#nextSequence - this.#firstSequence;
   }
 
+  get oldest(): RequestState | undefined {
+    return this.#slots[this.#head];
+  }
+
   /** True if an open request may be waiting for a commit notification. */
   get notifiesCommit(): boolean {
     return this.#firstSequence < this.#notifyBefore;

@@ -1,7 +1,9 @@
 /** RequestTracker passes reads to the Raft core with the current time, so that an expired lease answers none. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
+import { OverloadMeter } from "../../../shared/env/overload-meter.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
 import { latencyMeters } from "../common/request-latency.js";
@@ -20,6 +22,7 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
     { ...replica, raft, waiting: "" },
     { ...host, env, latency: latencyMeters(noMetrics) },
     NO_REQUESTS,
+    new OverloadMeter(env.now),
   );
   const turnMs = net.nowMs;
   const answeredAtOnce = (): number => {

@@ -5,6 +5,8 @@
  * Invariant: only request keys with this replica id and this incarnation count as the replica's own.
  */
 
+import type { OverloadMeter } from "../../../shared/env/overload-meter.js";
+import { QueueWait } from "../../../shared/env/queue-wait.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
@@ -58,18 +60,24 @@ export class RequestTracker implements RequestCounts {
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
   readonly leading: LeaderRequests;
+  /** The wait of commands for the state machine. */
+  readonly applyWait: QueueWait;
   droppedProposals: number;
   droppedReads: number;
   readonly #owner: RequestOwner;
   readonly #ports: TrackerPorts;
+  readonly #meter: OverloadMeter;
   readonly #probe: LatencyProbe;
   readonly #admission: Admission;
   readonly #handed: ProposalTerms;
+  #waitedMs = 0;
 
-  constructor(owner: RequestOwner, ports: TrackerPorts, counts: RequestCounts) {
+  constructor(owner: RequestOwner, ports: TrackerPorts, counts: RequestCounts, meter: OverloadMeter) {
     const { nextSequence } = counts;
     this.#owner = owner;
     this.#ports = ports;
+    this.#meter = meter;
+    this.applyWait = new QueueWait(meter, owner.shardId);
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
@@ -137,7 +145,23 @@ export class RequestTracker implements RequestCounts {
 
   /** The error if these commands could not be answered in time, or undefined. */
   overload(commands: readonly Uint8Array[]): OpError | undefined {
-    return this.#admission.refusal(commands, this.queue.bytes);
+    const refusal = this.#admission.refusal(commands, this.queue.bytes);
+    if (refusal !== undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
+    return refusal;
+  }
+
+  /** Called after entries were applied. Without a backlog, commands wait for the network or the disk, not in a queue. */
+  measureApplying(entries: number, hasBacklog: boolean): void {
+    if (!hasBacklog) {
+      this.applyWait.reset();
+      this.#waitedMs = 0;
+      return;
+    }
+    const { oldest } = this.proposals;
+    const nowMs = this.#ports.env.now();
+    // Without an open command, all were rejected or have timed out, and the wait is that of the last one.
+    if (oldest !== undefined) this.#waitedMs = nowMs - (oldest.deadlineMs - oldest.timeoutMs);
+    this.applyWait.onServed(entries, this.#waitedMs, nowMs);
   }
 
   /** The reason for refusing a read, or undefined. */

@@ -47,6 +47,8 @@ export class RequestState {
   readonly deadlineMs: TimeMs;
   /** Number of commands in a batch; 1 for all other requests. */
   readonly count: number;
+  /** @internal The time from its start to its deadline. */
+  timeoutMs = 0;
   /** @internal Set when the request is passed to the Raft core. From then on the outcome of an abort is unknown. */
   handedOver = false;
   /** @internal Sequence of its first command; set by PendingProposals. */

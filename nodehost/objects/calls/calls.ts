@@ -6,11 +6,14 @@
  *   #commands  go to the executor, after one check that this replica is the runner
  *   #queries   are answered here (reads.ts), after one read point
  *
+ * `authorize`, commands and queries are application code, so each runs in the slices of its own queue (shard-queue.ts).
+ *
  * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits for another
  * call of the batch. A call that need not wait costs no promise of its own. What waits has a method of its
  * own, because V8 allocates the variables of a closure even if its branch is not taken.
  */
-import { defined } from "../../../shared/assert.js";
+import type { CallSlices } from "../../../shared/env/call-slices.js";
+import { ShardQueue } from "../../../shared/env/shard-queue.js";
 import { OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
@@ -27,10 +30,11 @@ import type { CallOptions } from "../../api/call-options.js";
 import { type Operated, runOperation, workOfOperation } from "../admin/shard-operations.js";
 import type { Arrival, Executor, MethodCall } from "../run/executor.js";
 import { refusalOf, verdictOf, type Work } from "../run/gate.js";
-import type { ReplicaPort } from "../run/replica-port.js";
+import { jobLimitOf, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Admission, Admitted } from "./admission.js";
+import { BatchJob } from "./batch-job.js";
 import type { Reads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
@@ -39,6 +43,13 @@ import type { SplitCalls } from "./split-calls.js";
 const ROUNDS_MAX = 10;
 
 type Batch = Omit<CallBatch, "shardId" | "timeoutMs">;
+
+/** Consecutive calls of a batch, from the position `first`. */
+interface BatchPart {
+  readonly calls: Iterable<ObjectCall>;
+  readonly first: number;
+  readonly hasWaited?: boolean;
+}
 
 /** `round` counts the runs of a command whose `authorize` uses the state, from 1. */
 type Accepted = Admitted<MethodCall> & { readonly round?: number };
@@ -51,6 +62,7 @@ export interface CallParts {
   readonly expiry: ExpiryWaits;
   readonly splitCalls: SplitCalls;
   readonly operated: Operated;
+  readonly slices: CallSlices;
 }
 
 const atOnce: LookUp = async (find) => find();
@@ -82,20 +94,32 @@ class SingleCall implements Batch {
     this.#reject(error);
   }
 
-  lookUp<Query extends Positioned>(queries: readonly Query[], find: (query: Query) => ObjectAnswer): Promise<void> {
+  async lookUp<Query extends Positioned>(
+    queries: Iterable<Query>,
+    find: (query: Query) => ObjectAnswer,
+  ): Promise<void> {
     const { lookUp = atOnce } = this.#options;
-    const query = defined(queries[0], "the query of a single call");
-    return lookUp(() => find(query)).then(this.#resolve, this.#reject);
+    for (const query of queries) {
+      let hasRun = false;
+      const answered = lookUp(() => {
+        hasRun = true;
+        return find(query);
+      }).then(this.#resolve, this.#reject);
+      if (!hasRun) await answered;
+    }
   }
 }
 
 export class Calls {
   readonly #replica: ReplicaPort;
   readonly #parts: CallParts;
+  /** The calls that wait for their turn to ask `authorize`. */
+  readonly #admissions: ShardQueue;
 
   constructor(replica: ReplicaPort, parts: CallParts) {
     this.#replica = replica;
     this.#parts = parts;
+    this.#admissions = new ShardQueue(parts.slices, replica.shardId);
   }
 
   /** Rejects with an OpError. */
@@ -147,12 +171,43 @@ export class Calls {
   }
 
   #admitAll(batch: Batch, options: CallOptions, isInside: boolean): void {
+    if (!isInside && this.#hasAuthorize()) this.#admitInTurn(batch, options);
+    else this.#admit({ calls: batch.calls, first: 0 }, batch, options, isInside);
+  }
+
+  #hasAuthorize(): boolean {
+    for (const { authorize } of this.#replica.machine.definitions.values()) if (authorize !== undefined) return true;
+    return false;
+  }
+
+  #admitInTurn(batch: Batch, options: CallOptions): void {
+    const { now } = this.#parts.slices;
+    const limit = jobLimitOf(options, now());
+    const count = batch.calls.length;
+    let hasWaited = false;
+    const job: BatchJob<ObjectCall> = new BatchJob(batch.calls, limit, now, {
+      run: (calls) => {
+        const left = hasWaited ? { ...options, timeoutMs: Math.max(1, limit.deadlineMs - now()) } : options;
+        this.#admit({ calls, first: count - job.left, hasWaited }, batch, left, false);
+        return undefined;
+      },
+      reject: ({ length }, error) => {
+        for (let position = count - length; position < count; position++) batch.fail(position, error);
+      },
+    });
+    this.#admissions.add(job);
+    hasWaited = true;
+  }
+
+  #admit({ calls, first, hasWaited }: BatchPart, batch: Batch, options: CallOptions, isInside: boolean): void {
     const { objects } = this.#replica.machine.data.tables;
     let commands: readonly Accepted[] = NONE;
     let queries: readonly Accepted[] = NONE;
-    let position = 0;
-    for (const sent of batch.calls) {
+    let position = first;
+    for (const sent of calls) {
       try {
+        // The replica may have stopped during the wait, and closed its tables.
+        if (hasWaited === true) this.#replica.checkReadable();
         const call = isInside ? { shardId: sent.shardId, id: sent.id, ...OPERATIONS.inside.parse(sent.args) } : sent;
         const admitted = this.#parts.admission.admit<MethodCall>(call, position, isInside);
         // A read that waits for the disk on this thread would stall all shards of the host.
@@ -243,23 +298,33 @@ export class Calls {
   /** Never rejects. */
   async #queries(queries: readonly Accepted[], batch: Batch, options: CallOptions): Promise<void> {
     const arrivedMs = this.#replica.env.now();
-    const answer = (query: Admitted): ObjectAnswer => this.#parts.reads.answer(query, arrivedMs);
     let ready = queries;
     try {
       await this.#replica.readPoint(options);
-      if (this.#parts.expiry.isNeeded) ready = queries.filter((query) => !this.#waits(query, batch, options, answer));
+      if (this.#parts.expiry.isNeeded)
+        ready = queries.filter((query) => !this.#waits(query, batch, options, arrivedMs));
     } catch (error) {
       return failAll(batch, queries, error);
     }
-    if (ready.length > 0) void batch.lookUp(ready, answer);
+    if (ready.length > 0) this.#answerInTurn(ready, batch, options, arrivedMs);
+  }
+
+  #answerInTurn(queries: readonly Admitted[], batch: Batch, options: CallOptions, arrivedMs: number): void {
+    const { reads, slices } = this.#parts;
+    const answer = (query: Admitted): ObjectAnswer => reads.answer(query, arrivedMs);
+    const job = new BatchJob(queries, jobLimitOf(options, arrivedMs), slices.now, {
+      run: (some) => batch.lookUp(some, answer),
+      reject: (rest, error) => failAll(batch, rest, error),
+    });
+    reads.queue.add(job);
   }
 
   /** True if the object of the query has expired. The query is then answered later, or has failed. */
-  #waits(query: Admitted, batch: Batch, options: CallOptions, answer: (query: Admitted) => ObjectAnswer): boolean {
+  #waits(query: Admitted, batch: Batch, options: CallOptions, arrivedMs: number): boolean {
     const fail = (error: unknown): void => batch.fail(query.position, error);
     try {
       const ended = this.#parts.expiry.wait("query", query.call, options);
-      ended?.then(() => batch.lookUp([query], answer), fail);
+      ended?.then(() => this.#answerInTurn([query], batch, options, arrivedMs), fail);
       return ended !== undefined;
     } catch (error) {
       fail(error);

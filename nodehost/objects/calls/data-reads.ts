@@ -86,7 +86,14 @@ function keyBeforeLast(
   return Number(keys.at(-1) ?? last + 1) - 1;
 }
 
-export function followedPage(machine: ShardMachine, followed: PageRequest, application: Application): FollowedPage {
+export function followedPage(
+  machine: ShardMachine,
+  followed: PageRequest,
+  application: Application,
+  isTimeUp: () => boolean,
+): FollowedPage {
+  const definition = machine.definitions.get(followed.type);
+  const migrates = definition !== undefined && hasMigrate(definition, followed.collection);
   const read = rowReader(machine, followed, application);
   const { data } = machine;
   const tail = tailOf(machine, followed);
@@ -103,7 +110,8 @@ export function followedPage(machine: ShardMachine, followed: PageRequest, appli
     if (value !== undefined) rows.push([key, value]);
     bytes += Math.max(row?.length ?? 0, value?.length ?? 0);
     seen += 1;
-    if (bytes >= PAGE.bytes || seen === PAGE_ROWS) return { ...tail, rows, after, upTo: Math.floor(key) };
+    const isFull = bytes >= PAGE.bytes || seen === PAGE_ROWS || (migrates && isTimeUp());
+    if (isFull) return { ...tail, rows, after, upTo: Math.floor(key) };
   }
   return { ...tail, rows, after, upTo: tail.last };
 }
@@ -123,15 +131,22 @@ export function keyPage(
   return { keys, next: keys.length < limit && stored.length >= SCANNED ? stored.at(-1) : undefined };
 }
 
+interface PageSource {
+  /** Runs the query of the request on one object. */
+  readonly answerOf: ((key: string) => ObjectAnswer) | undefined;
+  readonly isLeftOut: IsLeftOut;
+  readonly isTimeUp: () => boolean;
+}
+
 /**
- * `answerOf` runs the query of the request on one object. Returns a request instead of a page if it has seen only objects
- * that are left out, because clients take an empty page for the last.
+ * Returns a request instead of a page if it has seen only objects that are left out, because clients take an empty page
+ * for the last.
  */
 export function foundPage(
   machine: ShardMachine,
   definition: ObjectDefinition,
   request: FindRequest,
-  { answerOf, isLeftOut }: { answerOf: ((key: string) => ObjectAnswer) | undefined; isLeftOut: IsLeftOut },
+  { answerOf, isLeftOut, isTimeUp }: PageSource,
 ): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
   const version = state && { version: `version ${state.version} of ${state.isPlain ? definition.name : "the index"}` };
@@ -161,7 +176,7 @@ export function foundPage(
     bytes += place.length + (hit.value?.length ?? 0);
     if (found.length > 0 && bytes > PAGE.bytes) break;
     found.push(hit);
-    if (hit.error !== undefined) break;
+    if (hit.error !== undefined || (answerOf !== undefined && isTimeUp())) break;
   }
   return { found, isLast: found.length === places.length && places.length < request.limit && !hasMore, ...version };
 }

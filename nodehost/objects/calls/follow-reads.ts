@@ -64,20 +64,23 @@ export class FollowRead {
     return { ...tailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
-  page(machine: ShardMachine): FollowedPage {
+  page(machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
     const { readers } = this.#request;
-    if (readers !== undefined) return this.#pageFor(readers, machine);
+    if (readers !== undefined) return this.#pageFor(readers, machine, isTimeUp);
     const tag = this.#authorize(machine);
-    return { ...followedPage(machine, this.#request, this.#application), ...(tag !== undefined && { stamp: tag }) };
+    return {
+      ...followedPage(machine, this.#request, this.#application, isTimeUp),
+      ...(tag !== undefined && { stamp: tag }),
+    };
   }
 
-  #pageFor(readers: Readers, machine: ShardMachine): FollowedPage {
+  #pageFor(readers: Readers, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
     const { tag, context } = this.#stateIn(machine);
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
     const refused = [...readers].flatMap(([known, names]) => (known === tag ? [] : names.filter(isRefused)));
     if (refused.length < countOf(readers))
-      return { ...followedPage(machine, this.#request, this.#application), stamp: tag, refused };
+      return { ...followedPage(machine, this.#request, this.#application, isTimeUp), stamp: tag, refused };
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
   }
 

@@ -3,7 +3,10 @@
  *
  * Invariant: an answer is made in one synchronous step, after a read point, and only if the gate lets it run then.
  */
+
 import { PHRASES } from "../../../shared/codec/older-peers.js";
+import type { CallSlices } from "../../../shared/env/call-slices.js";
+import { ShardQueue } from "../../../shared/env/shard-queue.js";
 import { isSlow } from "../../../shared/env/slow-calls.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -26,7 +29,7 @@ import { type Application, stateOf } from "../run/application.js";
 import { removedError } from "../run/executor.js";
 import { checkNotTooNew, checkStillRuns, mayRun, refusalOf, stops, verdictOf, type Work } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { jobLimitOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { RowDraft } from "../run/row-draft.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -38,7 +41,14 @@ import type { SplitCalls } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
+/**
+ * A page of `find` or `follow` ends after this much application code. It is longer than a slice, because each further
+ * page costs a round trip.
+ */
+const PAGE_MS = 25;
+
 export interface ReadParts {
+  readonly slices: CallSlices;
   readonly application: Application;
   readonly admission: Admission;
   readonly counters: MethodCounters;
@@ -47,12 +57,15 @@ export interface ReadParts {
 }
 
 export class Reads {
+  /** The reads that have their read point, and wait for their turn. */
+  readonly queue: ShardQueue;
   readonly #replica: ReplicaPort;
   readonly #parts: ReadParts;
 
   constructor(replica: ReplicaPort, parts: ReadParts) {
     this.#replica = replica;
     this.#parts = parts;
+    this.queue = new ShardQueue(parts.slices, replica.shardId);
   }
 
   /** A linearizable read. With `object`, it waits if that has expired. */
@@ -62,6 +75,7 @@ export class Reads {
     read: (machine: ShardMachine) => T,
     object?: Called,
   ): Promise<T> {
+    const limit = jobLimitOf(options, this.#replica.env.now());
     await this.#replica.readPoint(options);
     const ended = object && this.#parts.expiry.wait(work, object, options);
     if (ended !== undefined) await ended;
@@ -73,7 +87,14 @@ export class Reads {
       machine.checkSound(damagedReads);
       return answer;
     };
-    return options.lookUp === undefined ? find() : options.lookUp(find);
+    return this.queue.call(find, limit, options.lookUp);
+  }
+
+  /** Returns a function that tells whether a page that begins now has used its time. */
+  #pageTimer(): () => boolean {
+    const { env } = this.#replica;
+    const endMs = env.now() + PAGE_MS;
+    return () => env.now() >= endMs;
   }
 
   /** Runs a query that has had its read point. */
@@ -102,9 +123,9 @@ export class Reads {
     const { answer } = application.run(method, call, subject);
     // The application may have caught the error of a damaged row.
     machine.checkSound(damagedReads);
-    counters.count(method, call.key, answer.kind, env.now() - arrivedMs);
-    if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
     const endMs = env.now();
+    counters.count(method, call.key, answer.kind, endMs - arrivedMs);
+    if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
     if (isSlow(endMs - startMs, endMs - arrivedMs)) {
       const times = { waitMs: Math.round(startMs - arrivedMs), runMs: Math.round(endMs - startMs) };
       application.slowCalls.log({ shardId, type: call.type, key: call.key, method: method.name, ...times }, endMs);
@@ -164,6 +185,7 @@ export class Reads {
       const answer = await this.read("find", options, (machine) => {
         const page = foundPage(machine, definition, request, {
           answerOf,
+          isTimeUp: this.#pageTimer(),
           isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type),
         });
         return "next" in page ? page : { value: encodeValue(page, "find"), index: machine.index };
@@ -185,7 +207,7 @@ export class Reads {
   follow(followed: PageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
     const read = this.#parts.admission.admitReader(followed, call);
     const page = (machine: ShardMachine): ObjectAnswer => {
-      return { value: encodeValue(read.page(machine), "follow"), index: machine.index };
+      return { value: encodeValue(read.page(machine, this.#pageTimer()), "follow"), index: machine.index };
     };
     return this.read("follow", options, page, { type: followed.type, key: followed.key });
   }

@@ -13,7 +13,9 @@
  * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
  */
 
+import type { CallSlices } from "../../../shared/env/call-slices.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
+import { ShardQueue } from "../../../shared/env/shard-queue.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import { cut } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -64,6 +66,7 @@ interface StoppedAttempt {
 }
 
 export interface EffectParts extends Pick<AttemptParts, "application" | "inside"> {
+  readonly slices: CallSlices;
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
@@ -78,6 +81,8 @@ function claimOf({ task, number }: Attempt): Claim {
 export class EffectRunner {
   readonly job: BackgroundJob;
   readonly stalls: StallWatch;
+  /** The synchronous start of an effect is application code, and hundreds may be due together. */
+  readonly #starts: ShardQueue;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectParts;
   readonly #host: EffectHost;
@@ -105,10 +110,12 @@ export class EffectRunner {
 
   constructor(replica: ReplicaPort, parts: EffectParts) {
     this.#replica = replica;
+    this.#starts = new ShardQueue(parts.slices, replica.shardId);
     this.#parts = parts;
     this.#host = parts.application.effects;
     this.stalls = new StallWatch(replica, parts.application, this.#holding, () => this.job.wake());
     this.#attemptParts = {
+      keyspace: () => replica.keyspace?.(),
       ...parts,
       machine: replica.machine,
       timers: replica.env.timers,
@@ -270,7 +277,7 @@ export class EffectRunner {
     if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
     if (this.#reports.length === 0) this.#onRequeued?.();
-    for (const attempt of this.#unclaimed.splice(0)) this.#begin(attempt);
+    for (const attempt of this.#unclaimed.splice(0)) this.#starts.run(() => this.#begin(attempt));
     return 0;
   }
 

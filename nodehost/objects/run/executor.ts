@@ -10,6 +10,9 @@
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
+import type { CallSlices } from "../../../shared/env/call-slices.js";
+import { QueueWait } from "../../../shared/env/queue-wait.js";
+import { ShardQueue } from "../../../shared/env/shard-queue.js";
 import { isSlow, SLOW_RUN_MS } from "../../../shared/env/slow-calls.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
@@ -40,8 +43,6 @@ import { appliedOf, CALL_TIMEOUT_MS, OWN_REQUEST, type ReplicaPort, shardTime } 
 import type { RunnerElection } from "./runner-election.js";
 import { proposeAcrossTerms } from "./slow-outcomes.js";
 
-/** Time for commands between two turns of the event loop. */
-const TURN_MS = 5;
 /** An entry is proposed when its outcomes reach this size. */
 const ENTRY_BYTES = 256 * 1024;
 /** Maximum number of commands of one object in one entry. */
@@ -100,6 +101,7 @@ export interface ExecutorParts extends TaskParts {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
   readonly expiry: Expiries;
+  readonly slices: CallSlices;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -144,6 +146,8 @@ export class Executor {
   readonly #courier: ExecutorParts["courier"];
   readonly #parts: ExecutorParts;
   readonly #counters: ExecutorParts["counters"];
+  readonly #turns: ShardQueue;
+  readonly #wait: QueueWait;
   /** Tasks of the present slice that found no room for their messages, or come after such a task. */
   #blocked = new Map<Task, Backpressure>();
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
@@ -175,6 +179,8 @@ export class Executor {
     this.#courier = courier;
     this.#parts = parts;
     this.#counters = counters;
+    this.#turns = new ShardQueue(parts.slices, replica.shardId);
+    this.#wait = new QueueWait(parts.slices.meter, replica.shardId);
   }
 
   /** Reads the clocks once for all commands that `add` gets in this turn. */
@@ -194,10 +200,23 @@ export class Executor {
     checkId(id);
     checkNotTooFar(id, arrival.timeMs);
     if (this.#openCount >= LIMITS.objectCallsMax) {
+      this.#parts.slices.meter.addRejected(shardId, 1, "host");
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId} are in progress`);
     }
     const command = { call, id, method, binding: bindingOf(call, id, arrival.timeMs) };
-    this.#enqueue(this.#queueOf(call), command, arrival, position);
+    const queue = this.#queueOf(call);
+    if (this.#openCount === 0) this.#wait.reset();
+    else if (this.#wait.isBacklogged) this.#checkWait(queue, command, arrival);
+    this.#enqueue(queue, command, arrival, position);
+  }
+
+  /** Throws if the command would wait for too long. Objects take turns, so a quiet one does not wait for a hot one. */
+  #checkWait({ waiting }: Queue, { call, id }: Command, { arrivedMs, deadlineMs }: Arrival): void {
+    const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
+    if (!this.#wait.exceeds(ahead, deadlineMs - arrivedMs, arrivedMs)) return;
+    // The retry of a command that was applied only fetches its stored answer.
+    if (typeof this.#replica.machine.answers.find(id, call.caller ?? "") === "object") return;
+    throw this.#wait.reject(1, deadlineMs - arrivedMs, arrivedMs);
   }
 
   /**
@@ -288,13 +307,15 @@ export class Executor {
   /** Returns false if nothing is left to run. */
   readonly #schedule = (): boolean => {
     if (this.#ready.length === 0) return false;
-    if (!this.#isScheduled) this.#replica.env.timers.soon(() => this.#turn());
+    if (!this.#isScheduled) this.#replica.env.timers.soon(this.#awaitTurn);
     this.#isScheduled = true;
     return true;
   };
 
+  readonly #awaitTurn = (): void => this.#turns.run((endMs) => this.#turn(endMs));
+
   /** Runs the waiting commands of all objects that have no outcome under way, and proposes the outcomes. */
-  #turn(): void {
+  #turn(endMs: number): void {
     const ready = this.#ready;
     this.#ready = [];
     this.#isScheduled = false;
@@ -314,7 +335,6 @@ export class Executor {
     const { env, capacity } = this.#replica;
     this.#accepts = capacity.accepts();
     const now = shardTime(this.#replica);
-    const endMs = env.now() + TURN_MS;
     let groups: Group[] = [];
     let bytes = 0;
     for (const queue of ready) {
@@ -389,6 +409,7 @@ export class Executor {
         else this.#defer(queue.waiting.slice(taken - 1), undefined);
         continue;
       }
+      if ("call" in work && this.#rejectIfLate(pending)) continue;
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch, pending) : this.#runTask(work, batch);
       this.#timeRun(pending, env.now());
@@ -400,10 +421,21 @@ export class Executor {
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
 
+  /** A command that ran now would be applied after its caller had given up. */
+  #rejectIfLate(pending: Pending): boolean {
+    // Without a host, as in `TestObjects`, the clock jumps and calls do not time out.
+    if (this.#replica.slices === undefined) return false;
+    const { arrivedMs, deadlineMs } = pending.arrival;
+    if (!this.#wait.isTooLate(arrivedMs, deadlineMs, this.#clockMs)) return false;
+    this.#settle(pending, this.#wait.reject(1, deadlineMs - arrivedMs, this.#clockMs));
+    return true;
+  }
+
   #timeRun(pending: Pending, nowMs: number): void {
     pending.waitMs = Math.round(this.#clockMs - pending.arrival.arrivedMs);
     pending.runMs = Math.round(nowMs - this.#clockMs);
     this.#clockMs = nowMs;
+    if (this.#replica.slices !== undefined) this.#wait.onServed(1, pending.waitMs, nowMs);
     // Without an outcome, no commit follows.
     if (pending.answer === undefined) this.#logIfSlow(pending, nowMs);
   }
@@ -544,6 +576,8 @@ export class Executor {
   #applied(groups: readonly Group[], settled: RequestResult): void {
     const result = appliedOf(settled);
     const nowMs = this.#replica.env.now();
+    const first = groups[0]?.calls[0];
+    if (first !== undefined) this.#wait.onFinished(nowMs - first.arrival.arrivedMs - first.waitMs);
     for (const [position, group] of groups.entries()) {
       for (const pending of group.calls) this.#logIfSlow(pending, nowMs);
       if (result instanceof OpError) this.#fail(group, result);

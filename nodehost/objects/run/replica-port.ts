@@ -1,5 +1,7 @@
 /** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
+import type { CallSlices } from "../../../shared/env/call-slices.js";
 import type { Env } from "../../../shared/env/env.js";
+import type { JobLimit } from "../../../shared/env/shard-queue.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
@@ -20,6 +22,10 @@ export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
 /** Time limit of a call that has none of its own. */
 export const CALL_TIMEOUT_MS = 10_000;
+
+export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobLimit {
+  return { deadlineMs: arrivedMs + timeoutMs, signal };
+}
 
 /** Finds and calls the other shards of a keyspace, for `send`. */
 export interface ObjectPeers {
@@ -58,11 +64,15 @@ export interface ReplicaPort {
   wasRemoved(replicaId: number): boolean;
   /** Rises when the shard is recovered or restored, after which its log indexes can repeat. A child begins with 0. */
   lineage(): number;
+  /** The name of the shard's keyspace, if the host knows it. */
+  keyspace?(): string | undefined;
   readonly capacity: ShardCapacity;
   /** `onlyDeletes`: the replica accepts only deletions, and the caller has made sure that the entry adds nothing. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
   compact?(): void;
+  /** The time budget that all shards of the host share. Undefined without a host. */
+  readonly slices?: CallSlices;
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;
   /** Rejects with what a caller is told about a type or method that this host lacks. Default: with `error`. */

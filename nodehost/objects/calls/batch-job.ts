@@ -1,0 +1,61 @@
+/** Spreads the calls of one batch over the slices of a shard's queue. */
+
+import type { Job, JobLimit } from "../../../shared/env/shard-queue.js";
+import type { OpError } from "../../../shared/errors.js";
+import type { TimeMs } from "../../../shared/types/ids.js";
+
+export interface BatchWork<Call> {
+  /** Must iterate over all of `calls`, which end with the slice. Returns a promise if it may do so asynchronously. */
+  run(calls: Iterable<Call>): Promise<unknown> | undefined;
+  reject(calls: readonly Call[], error: OpError): void;
+}
+
+/** It is its own iterator, because a generator costs more than the rest of the scheduling. */
+export class BatchJob<Call> implements Job, IterableIterator<Call> {
+  readonly limit: JobLimit;
+  readonly #calls: readonly Call[];
+  readonly #now: () => TimeMs;
+  readonly #work: BatchWork<Call>;
+  #next = 0;
+  /** The first call of the current slice, and the slice's end. */
+  #first = 0;
+  #endMs: TimeMs = 0;
+  #isIterating = false;
+
+  constructor(calls: readonly Call[], limit: JobLimit, now: () => TimeMs, work: BatchWork<Call>) {
+    this.limit = limit;
+    this.#calls = calls;
+    this.#now = now;
+    this.#work = work;
+  }
+
+  get left(): number {
+    return this.#calls.length - this.#next;
+  }
+
+  run(endMs: TimeMs): Promise<unknown> | undefined {
+    this.#first = this.#next;
+    this.#endMs = endMs;
+    this.#isIterating = true;
+    const done = this.#work.run(this);
+    return this.#isIterating ? done : undefined;
+  }
+
+  reject(error: OpError): void {
+    this.#work.reject(this.#calls.slice(this.#next), error);
+  }
+
+  [Symbol.iterator](): this {
+    return this;
+  }
+
+  next(): IteratorResult<Call, undefined> {
+    const value = this.left > 0 ? this.#calls[this.#next] : undefined;
+    if (value === undefined || (this.#next > this.#first && this.#now() >= this.#endMs)) {
+      this.#isIterating = false;
+      return { done: true, value: undefined };
+    }
+    this.#next += 1;
+    return { done: false, value };
+  }
+}

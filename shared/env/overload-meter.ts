@@ -1,0 +1,96 @@
+/** Records the application time and the rejected calls of a host by shard, and tells whether the host is overloaded. */
+import type { HostOverload } from "../types/control.js";
+import type { ShardId, TimeMs } from "../types/ids.js";
+
+const SECONDS = 10;
+/** A host is overloaded if this many of the last `SECONDS` were. A short burst or one slow call is no overload. */
+const OVERLOADED_SECONDS = 3;
+/** A second is overloaded if calls were rejected in it, or if application code took this much of it. */
+const BUSY_MS = 750;
+const HOT_SHARDS_MAX = 5;
+/** A shard is named only if its load is at least this share of the hottest shard's. */
+const HOT_SHARE = 0.2;
+/** Clients name the shards of their rejections, and invented ids must not fill the memory. */
+const SHARDS_MAX = 4_096;
+
+class Tally {
+  total = 0;
+  readonly byShard = new Map<ShardId, number>();
+
+  add(shardId: ShardId, amount: number): void {
+    const known = this.byShard.get(shardId);
+    this.total += amount;
+    if (known !== undefined || this.byShard.size < SHARDS_MAX) this.byShard.set(shardId, (known ?? 0) + amount);
+  }
+}
+
+interface Second {
+  readonly number: number;
+  readonly busyMs: Tally;
+  readonly rejected: Tally;
+}
+
+export class OverloadMeter {
+  /** Rejected calls since the start of the host, by who rejected them. */
+  readonly rejected = { host: 0, client: 0 };
+  /** The time that the calls of this host have spent in application code since its start. */
+  applicationMs = 0;
+  readonly #now: () => TimeMs;
+  #seconds: readonly Second[] = [];
+
+  constructor(now: () => TimeMs) {
+    this.#now = now;
+  }
+
+  addBusy(shardId: ShardId, tookMs: number): void {
+    this.applicationMs += tookMs;
+    this.#current().busyMs.add(shardId, tookMs);
+  }
+
+  /** Time in `update` does not make a host overloaded, because the masters must still replace a replica that is slow. */
+  addApplying(tookMs: number): void {
+    this.applicationMs += tookMs;
+  }
+
+  addRejected(shardId: ShardId, calls: number, by: "host" | "client"): void {
+    this.rejected[by] += calls;
+    this.#current().rejected.add(shardId, calls);
+  }
+
+  /** Undefined unless the host is overloaded. The averages cover only the overloaded seconds. */
+  overload(): HostOverload | undefined {
+    const current = this.#current();
+    const seconds = this.#seconds.filter(
+      (second) => second !== current && (second.rejected.total > 0 || second.busyMs.total >= BUSY_MS),
+    );
+    if (seconds.length < OVERLOADED_SECONDS) return undefined;
+    const mean = (of: (second: Second) => number): number =>
+      seconds.reduce((sum, second) => sum + of(second), 0) / seconds.length;
+    return {
+      rejectedPerSecond: Math.ceil(mean(({ rejected }) => rejected.total)),
+      busyPercent: Math.min(100, Math.round(mean(({ busyMs }) => busyMs.total) / 10)),
+      shardIds: hotShards(seconds),
+    };
+  }
+
+  #current(): Second {
+    const number = Math.floor(this.#now() / 1_000);
+    const last = this.#seconds.at(-1);
+    if (last?.number === number) return last;
+    const second = { number, busyMs: new Tally(), rejected: new Tally() };
+    this.#seconds = [...this.#seconds.filter((earlier) => earlier.number >= number - SECONDS), second];
+    return second;
+  }
+}
+
+/** The load of a shard is its share of the event loop plus its share of the rejections. */
+function hotShards(seconds: readonly Second[]): ShardId[] {
+  const loads = new Tally();
+  for (const { busyMs, rejected } of seconds) {
+    for (const [shardId, calls] of rejected.byShard) loads.add(shardId, calls / rejected.total);
+    for (const [shardId, tookMs] of busyMs.byShard) loads.add(shardId, tookMs / 1_000);
+  }
+  const hottest = [...loads.byShard].sort(([, a], [, b]) => b - a).slice(0, HOT_SHARDS_MAX);
+  const loadMin = HOT_SHARE * (hottest[0]?.[1] ?? 0);
+  return hottest.filter(([, load]) => load >= loadMin).map(([shardId]) => shardId);
+}

@@ -1,0 +1,221 @@
+/**
+ * One kind of application work of one shard, such as its queries. Jobs run in order, in the slices that the host grants
+ * (call-slices.ts). A job that cannot run before its deadline is rejected (queue-wait.ts).
+ *
+ * Invariants:
+ * - Each call of a job either runs or is rejected, never both.
+ * - A job runs in the asynchronous context of the code that added it, so one caller's context never reaches another.
+ */
+import { AsyncResource } from "node:async_hooks";
+import { OpError } from "../errors.js";
+import { LIMITS } from "../limits.js";
+import type { ShardId, TimeMs } from "../types/ids.js";
+import type { CallSlices, SlicedQueue } from "./call-slices.js";
+import { QueueWait } from "./queue-wait.js";
+
+/** Interval at which the jobs behind the first one are checked for their deadline and signal. */
+const SWEEP_MS = 50;
+
+export interface JobLimit {
+  readonly deadlineMs: TimeMs;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface Job {
+  /** Undefined if the job is never rejected. */
+  readonly limit: JobLimit | undefined;
+  /** The number of its calls that have not run. */
+  readonly left: number;
+  /** Runs at least one call, and more until `endMs`. If it returns a promise, the queue pauses until that resolves. */
+  run(endMs: TimeMs): Promise<unknown> | undefined;
+  /** Fails the calls that have not run. */
+  reject(error: OpError): void;
+}
+
+/** Calls `find` when there is memory for its answer: usually before it returns, and never if it rejects the call. */
+export type MemoryGate = <T>(find: () => T | Promise<T>) => Promise<T>;
+
+interface Entry {
+  readonly job: Job;
+  readonly sinceMs: TimeMs;
+  readonly context: AsyncResource;
+  /** The job's part of `#calls`. 0 once it has ended. */
+  calls: number;
+  next: Entry | undefined;
+}
+
+export class ShardQueue implements SlicedQueue {
+  readonly shardId: ShardId;
+  spentMs = 0;
+  rank = 0;
+  readonly #slices: CallSlices;
+  /** Exists only while jobs wait, so each backlog is measured anew. */
+  #wait: QueueWait | undefined;
+  #first: Entry | undefined;
+  #last: Entry | undefined;
+  #calls = 0;
+  #isPaused = false;
+  #sweptMs: TimeMs = 0;
+
+  constructor(slices: CallSlices, shardId: ShardId) {
+    this.#slices = slices;
+    this.shardId = shardId;
+  }
+
+  /** True if a new job would run immediately. A caller may then do the work itself, and `charge` it. */
+  get isFree(): boolean {
+    return this.#first === undefined && !this.#isPaused && this.#slices.hasTime(this);
+  }
+
+  charge(tookMs: number): void {
+    this.#slices.charge(this, tookMs);
+  }
+
+  add(job: Job): void {
+    const nowMs = this.#slices.now();
+    if (this.isFree) {
+      try {
+        this.#pauseUntil(job.run(this.#slices.begin(nowMs)));
+      } finally {
+        this.#slices.end(this, nowMs);
+      }
+      if (job.left > 0) this.#append(job, nowMs);
+      return;
+    }
+    const rejection = this.#checkArrival(job, nowMs);
+    if (rejection === undefined) this.#append(job, nowMs);
+    else job.reject(rejection);
+  }
+
+  /** Runs work that has no deadline, or watches its own. */
+  run(work: (endMs: TimeMs) => void): void {
+    this.add(new PlainJob(work));
+  }
+
+  /** Runs one query in its turn. Only its synchronous part counts, and later jobs do not wait for the rest. */
+  call<T>(find: () => T | Promise<T>, limit?: JobLimit, gate: MemoryGate = withoutGate): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const run = (): Promise<unknown> | undefined => {
+        let hasRun = false;
+        let onRun = ignore;
+        job.left = 0;
+        const answered = gate(() => {
+          hasRun = true;
+          onRun();
+          return find();
+        }).then(resolve, reject);
+        if (hasRun) return undefined;
+        // Without the pause, all queued queries would gather at the gate, and then run without a budget.
+        return new Promise<void>((resume) => {
+          onRun = resume;
+          void answered.then(resume);
+        });
+      };
+      const job = { limit, left: 1, run, reject };
+      this.add(job);
+    });
+  }
+
+  resume(): void {
+    if (this.#isPaused) return;
+    const startMs = this.#slices.now();
+    const endMs = this.#slices.begin(startMs);
+    try {
+      if (startMs - this.#sweptMs >= SWEEP_MS) this.#sweep(startMs);
+      for (let nowMs = startMs; this.#first !== undefined && nowMs < endMs && !this.#isPaused; ) {
+        this.#runFirst(this.#first, nowMs, endMs);
+        nowMs = this.#slices.now();
+      }
+    } finally {
+      this.#slices.end(this, startMs);
+      if (this.#first !== undefined) this.#slices.wait(this);
+      else {
+        this.#last = undefined;
+        this.#wait = undefined;
+      }
+    }
+  }
+
+  #checkArrival({ limit, left }: Job, nowMs: TimeMs): OpError | undefined {
+    if (limit === undefined || this.#wait === undefined) return undefined;
+    const leftMs = limit.deadlineMs - nowMs;
+    const isFull = this.#calls >= LIMITS.pendingRequestsMax;
+    return isFull || this.#wait.exceeds(this.#calls, leftMs, nowMs)
+      ? this.#wait.reject(left, leftMs, nowMs)
+      : undefined;
+  }
+
+  #append(job: Job, sinceMs: TimeMs): void {
+    const entry = { job, sinceMs, context: new AsyncResource("DrumlineCall"), calls: job.left, next: undefined };
+    this.#calls += entry.calls;
+    this.#wait ??= new QueueWait(this.#slices.meter, this.shardId);
+    if (this.#first !== undefined && this.#last !== undefined) this.#last.next = entry;
+    else {
+      this.#first = entry;
+      this.#slices.wait(this);
+    }
+    this.#last = entry;
+  }
+
+  #runFirst(entry: Entry, nowMs: TimeMs, endMs: TimeMs): void {
+    const { job } = entry;
+    this.#rejectIfLate(entry, nowMs);
+    if (entry.calls > 0) {
+      // The job may have finished during a pause.
+      if (job.left > 0) this.#pauseUntil(entry.context.runInAsyncScope(job.run, job, endMs));
+      this.#wait?.onServed(entry.calls - job.left, nowMs - entry.sinceMs, nowMs);
+      this.#calls -= entry.calls - job.left;
+      entry.calls = job.left;
+    }
+    if (entry.calls === 0) this.#first = entry.next;
+  }
+
+  #sweep(nowMs: TimeMs): void {
+    this.#sweptMs = nowMs;
+    for (let entry = this.#first; entry !== undefined; entry = entry.next) this.#rejectIfLate(entry, nowMs);
+  }
+
+  #rejectIfLate(entry: Entry, nowMs: TimeMs): void {
+    const { job, sinceMs, calls } = entry;
+    if (job.limit === undefined || calls === 0 || job.left === 0) return;
+    const { deadlineMs, signal } = job.limit;
+    if (signal?.aborted === true) job.reject(new OpError("DL_ERR_ABORTED"));
+    else if (this.#wait?.isTooLate(sinceMs, deadlineMs, nowMs) === true) {
+      job.reject(this.#wait.reject(job.left, deadlineMs - sinceMs, nowMs));
+    } else return;
+    this.#calls -= calls;
+    entry.calls = 0;
+  }
+
+  #pauseUntil(resumed: Promise<unknown> | undefined): void {
+    if (resumed === undefined) return;
+    this.#isPaused = true;
+    void resumed.then(() => {
+      this.#isPaused = false;
+      if (this.#first === undefined) return;
+      if (this.#slices.hasTime(this)) this.resume();
+      else this.#slices.wait(this);
+    });
+  }
+}
+
+class PlainJob implements Job {
+  readonly limit = undefined;
+  left = 1;
+  readonly #work: (endMs: TimeMs) => void;
+
+  constructor(work: (endMs: TimeMs) => void) {
+    this.#work = work;
+  }
+
+  run(endMs: TimeMs): undefined {
+    this.left = 0;
+    this.#work(endMs);
+  }
+
+  reject(): void {}
+}
+
+const withoutGate: MemoryGate = async (find) => find();
+
+function ignore(): void {}
