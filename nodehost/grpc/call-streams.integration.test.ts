@@ -1,11 +1,14 @@
 /** Call streams between a real client and a real server. The test defines the state machine. */
+
 import assert from "node:assert/strict";
 import { connect } from "node:http2";
+import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
 import { CallLimits } from "../../shared/access/index.js";
 import { WAITING_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
+import { OverloadMeter } from "../../shared/env/overload-meter.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { CallMemory } from "../../shared/wire/call-memory.js";
 import { type AnswerSent, CALLS, type CallsReplySent } from "../../shared/wire/index.js";
@@ -367,4 +370,15 @@ test("calls that stay open while the window shrinks do not make the host refuse 
   for (let i = 0; i < 2; i++) await client.propose(2, "x", PATIENT);
   stuck.open();
   await Promise.all(waiting);
+});
+
+test("the calls that a client has shed are counted, and invalid counts are ignored", () => {
+  const env = createSteadyEnv();
+  const meter = new OverloadMeter(env.now);
+  const unused = () => assert.fail("no call expected");
+  const streams = new CallStreams({ calls: { propose: unused, proposeBatch: unused, read: unused }, env, meter });
+  const duplex = Object.assign(new PassThrough({ objectMode: true }), { metadata: new Metadata(), write: () => true });
+  streams.serve(duplex);
+  duplex.emit("data", { shed: [{ shardId: 4, calls: 30 }, { shardId: 4, calls: 2 ** 60 }, { calls: 1 }, {}] });
+  assert.deepEqual(meter.rejected, { host: 0, client: 30 });
 });

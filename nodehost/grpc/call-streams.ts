@@ -4,11 +4,13 @@
  *
  * Invariant: each call gets one answer, unless its stream ends.
  */
+
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import type { CallLimits } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
+import type { OverloadMeter } from "../../shared/env/overload-meter.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { TimeMs } from "../../shared/types/ids.js";
+import { isSafeUint, type TimeMs } from "../../shared/types/ids.js";
 import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
 import {
   type AnswerSent,
@@ -22,7 +24,7 @@ import {
 import { errorToWire } from "../../shared/wire/grpc-status.js";
 import type { BlockAnswers, BlockStream } from "./block-answers.js";
 import { CallTurns, SLICE_CALLS } from "./call-turns.js";
-import { CallWindow } from "./call-window.js";
+import { CALLS_MIN, CallWindow } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
 import type { RoutedCalls } from "./routed-calls.js";
 
@@ -46,17 +48,20 @@ export interface CallStreamsOptions {
   readonly env: Env;
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
+  /** Tells the window what calls cost, and counts the calls that clients have shed. */
+  readonly meter?: OverloadMeter;
 }
 
 export class CallStreams {
   readonly #options: CallStreamsOptions;
-  readonly #window = new CallWindow();
+  readonly #window: CallWindow;
   readonly #turns: CallTurns;
   readonly #streams = new Set<CallStream>();
   #isClosing = false;
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
+    this.#window = new CallWindow(options.meter);
     this.#turns = new CallTurns(options.env.now, (call) => options.env.timers.soon(call));
   }
 
@@ -200,6 +205,10 @@ class CallStream implements BlockStream {
   /** Starts the calls of a message. While some wait for a later turn, the stream is paused and decodes little more. */
   #take(message: CallsRequestSent): void {
     const calls = message.calls ?? [];
+    for (const { shardId, calls: shed } of message.shed ?? []) {
+      if (shardId && shed && isSafeUint(shardId) && isSafeUint(shed))
+        this.#options.meter?.addRejected(shardId, shed, "client");
+    }
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
@@ -358,7 +367,9 @@ class CallStream implements BlockStream {
 
   #send(answers: AnswerSent[], takesBlocks = false): void {
     const windowCalls = this.#share();
-    this.#granted = 2 * this.#open > windowCalls ? Math.max(this.#granted, windowCalls) : windowCalls;
+    // A window below the usual minimum is not enforced: it can shrink abruptly, while a burst is already on its way.
+    const enforced = Math.ceil(windowCalls * Math.max(1, CALLS_MIN / this.#window.calls));
+    this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks };
     const message = this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply;
     const bytes = answers.reduce((sum, answer) => sum + sizeOf(answer), 0);

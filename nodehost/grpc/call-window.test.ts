@@ -35,3 +35,19 @@ test("streams share the window, and each one gets a part", () => {
   const window = new CallWindow();
   assert.deepEqual([window.share(0), window.share(4), window.share(10_000)], [1_024, 256, 16]);
 });
+
+test("the window holds 400 ms of expensive calls, and grows again step by step when calls are only slow", () => {
+  const meter = { applicationMs: 0 };
+  const window = new CallWindow(meter);
+  let nowMs = 0;
+  const measure = (costMs: number): number => {
+    for (let i = 0; i < 25; i++) {
+      nowMs += 5;
+      window.onAnswer(5, nowMs);
+      meter.applicationMs += costMs;
+    }
+    window.look(nowMs);
+    return window.calls;
+  };
+  assert.deepEqual([0, 5, 5, 0, 0, 0, 0].map(measure), [1_024, 80, 80, 160, 320, 640, 1_024]);
+});

@@ -5,12 +5,20 @@
  * The window follows Little's law: calls answered per millisecond × (latency + waiting time). The latency is the
  * shortest one measured, which is that of network and disk. It counts twice, because one shard gets only half of a
  * window.
+ *
+ * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
+ * that many would be seconds of work. The minimum is then the number of calls that take `WORK_MS` of application code.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
 /** Accepted waiting time in addition to the shortest latency, in milliseconds. */
 const WAIT_MS = 100;
-const CALLS_MIN = 1_024;
+export const CALLS_MIN = 1_024;
+/** One shard gets half of it, which keeps the shard busy for clients with a round trip of up to 200 ms. */
+const WORK_MS = 400;
+const EXPENSIVE_CALLS_MIN = 64;
+/** Application code that takes less than this share of the time is not what limits the host. */
+const BUSY_SHARE = 0.25;
 const CALLS_MAX = 65_536;
 /** Duration of a measurement, in milliseconds. */
 const LOOK_MS = 125;
@@ -24,6 +32,13 @@ export class CallWindow {
   #sinceMs: TimeMs | undefined;
   /** The lowest mean latency of all measurements. */
   #shortestMs = Number.POSITIVE_INFINITY;
+  readonly #meter: { readonly applicationMs: number };
+  /** The reading of the meter when the measurement began. */
+  #applicationMs = 0;
+
+  constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
+    this.#meter = meter;
+  }
 
   /** The window of all streams together. */
   get calls(): number {
@@ -36,6 +51,7 @@ export class CallWindow {
   }
 
   onAnswer(latencyMs: TimeMs, nowMs: TimeMs, calls = 1): void {
+    if (this.#sinceMs === undefined) this.#applicationMs = this.#meter.applicationMs;
     this.#sinceMs ??= nowMs - latencyMs;
     this.#answered += calls;
     this.#latencySumMs += calls * latencyMs;
@@ -50,9 +66,21 @@ export class CallWindow {
     if (passedMs < LOOK_MS || this.#answered === 0) return;
     this.#shortestMs = Math.min(this.#shortestMs, this.#latencySumMs / this.#answered);
     const wanted = (this.#answered / passedMs) * (2 * this.#shortestMs + WAIT_MS);
-    this.#calls = Math.round(Math.min(Math.max(wanted, CALLS_MIN), CALLS_MAX));
+    this.#calls = Math.round(Math.min(Math.max(wanted, this.#minimum(passedMs)), CALLS_MAX));
+    this.#applicationMs = this.#meter.applicationMs;
     this.#answered = 0;
     this.#latencySumMs = 0;
     this.#sinceMs = nowMs;
+  }
+
+  /**
+   * The minimum at most doubles every `LOOK_MS`. Otherwise one slow disk write, during which little
+   * application code runs, would let in seconds of work.
+   */
+  #minimum(passedMs: number): number {
+    const workMs = this.#meter.applicationMs - this.#applicationMs;
+    const affordable = workMs < BUSY_SHARE * passedMs ? CALLS_MIN : (WORK_MS * this.#answered) / workMs;
+    const reachable = this.#calls * 2 ** (passedMs / LOOK_MS);
+    return Math.max(EXPENSIVE_CALLS_MIN, Math.min(affordable, reachable, CALLS_MIN));
   }
 }
