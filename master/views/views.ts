@@ -2,6 +2,7 @@
  * Converts the state of masters, hosts, operations and events into the messages of proto/master.proto. Every state
  * comes with its reason.
  */
+
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
@@ -23,6 +24,7 @@ import {
 import { hostFaults } from "./host-notes.js";
 import type { Leading } from "./leading.js";
 import { networkNotes, unreachedNotes } from "./network-notes.js";
+import { describeOverload, overloadNotes } from "./overload-notes.js";
 import { protectionOf } from "./protection.js";
 import { liveShardCount, type ShardCounts, shardFindings, stallLines } from "./shard-views.js";
 
@@ -71,6 +73,7 @@ export function statusOf(master: Master, version: string, { leading, counts, roo
     ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     hostNotes: leading === undefined ? [] : hostFaults(leading.view).lines,
+    overloadNotes: leading === undefined ? [] : overloadNotes(leading.view),
     heapNotes: room?.heap.lines ?? [],
     diskNotes: room?.disk.lines ?? [],
     networkNotes: [
@@ -162,7 +165,7 @@ const NOT_HEARD = { load: undefined, version: "", featureLevel: 0, uptimeMs: 0 }
 /**
  * The last report of a silent host is outdated: other hosts lead its shards now, and its replicas are being replaced.
  */
-function silentLoad(load: HostLoad, members: number): HostLoad {
+function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLoad {
   return { ...load, replicas: members, leaders: 0, writesPerSecond: 0 };
 }
 
@@ -177,6 +180,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
   const reasons = [
     seen?.reason ?? "no report since this master began listening",
     note,
+    load?.overload === undefined ? "" : `overloaded: ${describeOverload(view, load.overload)}`,
     roomWarning("disk", load),
     isCurrent ? roomWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",

@@ -1,6 +1,7 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
+import type { Slicer } from "../../shared/env/slicer.js";
 import {
   type ClusterInfo,
   CONTROL_LEVEL,
@@ -43,6 +44,7 @@ interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
   readonly objects?: { readonly splits?: SplitObjects } | undefined;
   readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
+  readonly slicer: Pick<Slicer, "calls">;
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
 }
 
@@ -73,6 +75,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
     skipStateHash: context.skipStateHash ?? false,
   });
   const { directoryFault, recoveredSequence, durableSequence } = rest;
+  const overload = host.slicer.calls.meter.overload();
   return {
     deploymentId: identity.deploymentId,
     hostId: identity.hostId,
@@ -112,6 +115,7 @@ export async function hostReport(host: ReportedHost, context: ReportContext): Pr
       writesPerSecond: context.meter.writesPerSecond(clusterInfo),
       ...context.meter.effort(),
       ...host.capacity.heap.use(),
+      ...(overload && { overload }),
     },
   };
 }

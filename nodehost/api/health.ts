@@ -27,7 +27,8 @@ export class Health {
     this.#ofReplicas(replicas);
     this.#ofLog();
     this.#ofTransport();
-    return metrics.render() + (shardMetrics ? perReplica(replicas) : "");
+    const hotShards = this.#ofOverload();
+    return metrics.render() + hotShards + (shardMetrics ? perReplica(replicas) : "");
   }
 
   #ofReplicas(replicas: readonly Replica[]): void {
@@ -69,6 +70,27 @@ export class Health {
     this.#set("drumline_apply_lag_entries", "Entries committed and not applied", sum(applyLag));
     const memory = sum(({ raft }) => raft.memoryBytes);
     this.#set("drumline_log_memory_bytes", "Entries in memory, not yet both applied and durable", memory);
+  }
+
+  /** Returns the series of the hot shards as text, because a registered gauge would stay after its shard has cooled. */
+  #ofOverload(): string {
+    const { meter } = this.#parts.engine.slicer.calls;
+    const overload = meter.overload();
+    this.#set(
+      "drumline_overloaded",
+      "1 while this host gets more calls than it can serve",
+      Number(overload !== undefined),
+    );
+    const { host, client } = meter.rejected;
+    this.#count("drumline_overload_rejections_total", "Attempts that this host rejected because of its load", host);
+    this.#count(
+      "drumline_overload_client_rejections_total",
+      "Calls that clients rejected while waiting for this host",
+      client,
+    );
+    const name = "drumline_overload_hot_shard";
+    const series = (overload?.shardIds ?? []).map((shardId) => `${name}{shardid="${shardId}"} 1\n`);
+    return `# HELP ${name} 1 for up to five shards that overload this host\n# TYPE ${name} gauge\n${series.join("")}`;
   }
 
   #ofLog(): void {

@@ -313,7 +313,7 @@ export interface HostLoad {
   readonly overload?: HostOverload;
 }
 
-/** The overload of a host, averaged over the last ten seconds. */
+/** The overload of a host, averaged over those of the last ten seconds in which it was overloaded. */
 export interface HostOverload {
   /** Calls that the host or its clients have rejected, because they could not be answered in time. */
   readonly rejectedPerSecond: number;

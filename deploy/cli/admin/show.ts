@@ -17,7 +17,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const status = await admin.detailed.status();
   const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
   const { stalledReplicas = [], heapNotes = [], diskNotes = [], networkNotes = [], shardNotes = [] } = status;
-  const { hostNotes = [] } = status;
+  const { hostNotes = [], overloadNotes = [] } = status;
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
@@ -25,10 +25,11 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
     const found = pick(status, "shardsRefusingWrites", "shardsNotSpread", "shardsUnknown");
     const notes = { shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, accessNotes: status.accessNotes ?? [] };
-    output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, masters });
+    output.object({ ...rest, ...counts, ...found, ...levels, ...details, ...notes, overloadNotes, masters });
     return;
   }
-  await output.learnNames([status.reason, stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes]);
+  const allNotes = [stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, overloadNotes];
+  await output.learnNames([status.reason, ...allNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   // The reason of a pause already begins with the mode.
   const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
@@ -54,6 +55,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);
   for (const line of [...stalledReplicas, ...shardNotes])
     output.line(`           ${output.paint("yellow", output.named(line))}`);
+  for (const note of overloadNotes) output.line(`overload   ${output.paint("yellow", output.named(note))}`);
   for (const note of diskNotes) output.line(`disks      ${output.paint("yellow", output.named(note))}`);
   for (const note of heapNotes) output.line(`memory     ${output.paint("yellow", output.named(note))}`);
   for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);

@@ -10,6 +10,7 @@ import { roomNotes, waitsText } from "../../plan/index.js";
 import { hostFaults } from "../../views/host-notes.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
+import { overloadNotes } from "../../views/overload-notes.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
 import { eventList, hostCounts, modeOf } from "../../views/views.js";
 import { hostCells } from "./dashboard-hosts.js";
@@ -70,6 +71,7 @@ export function* overview(looking: Looking): Sliced<object> {
     stalledReplicas: stallLines(plan),
     ...shardFindings(looking),
     hostNotes: hostFaults(view).lines,
+    overloadNotes: overloadNotes(view),
     heapNotes: room.heap.lines,
     diskNotes: room.disk.lines,
     shardCounts: counts,

@@ -40,6 +40,7 @@ export const overviewPage = {
       noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
       noteList("Shards that need attention", answer.shardNotes ?? [], names),
       noteList("Hosts that keep failing", answer.hostNotes ?? [], names),
+      noteList("Overloaded hosts", answer.overloadNotes ?? [], names),
       noteList("Disks", answer.diskNotes ?? [], names),
       noteList("Memory", answer.heapNotes ?? [], names),
       noteList("What is blocked, and why", notes, names),
@@ -90,6 +91,7 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeysp
   if (creating > 0) return { level: "busy", text: `${plural(creating, "shard")} being created`, more };
   if (all === 0) return { level: "idle", text: "There are no shards yet", more };
   const text = `All ${plural(all, "shard")} at strength`;
+  if (found.overloadNotes?.length > 0) return { level: "warn", text: `${text}, but hosts are overloaded`, more };
   if (found.shardsNotSpread > 0)
     return { level: "warn", text: `${text}, but ${number(found.shardsNotSpread)} not spread`, more };
   if (troubledKeyspaces.length > 0) return { level: "warn", text: `${text}, but objects need attention`, more };

@@ -63,6 +63,7 @@ export class DetailedMasterCalls {
       // Masters before 0.6 say so only by their mode.
       shardsUnknown: s.shardsUnknown || s.mode === "following",
       networkNotes: s.networkNotes,
+      overloadNotes: s.overloadNotes,
       hostNotes: s.hostNotes,
       accessNotes: s.accessNotes,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),

@@ -277,6 +277,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly networkNotes?: readonly string[];
   /** Lines about hosts that keep crashing or freezing, and hosts to which a copy has failed. */
   readonly hostNotes?: readonly string[];
+  /** Lines that name the hosts that get more calls than they can serve, and their hot shards. */
+  readonly overloadNotes?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */

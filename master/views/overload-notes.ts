@@ -1,0 +1,30 @@
+/** Names the overloaded hosts and their hot shards, for `status` and the dashboard. */
+import type { HostOverload } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { CurrentReports } from "../detect/index.js";
+import type { PlanView } from "../plan/index.js";
+
+const NAMED_MAX = 5;
+
+/** One line per host, the one with most rejections first. The last report of a silent host is ignored. */
+export function overloadNotes(view: PlanView): string[] {
+  const current = new CurrentReports(view);
+  const lines = [...view.image.reports()]
+    .flatMap(({ hostId, load: { overload } }) => (overload && current.has(hostId) ? [{ hostId, ...overload }] : []))
+    .sort((a, b) => b.rejectedPerSecond - a.rejectedPerSecond)
+    .map((overload) => `host ${overload.hostId}: ${describeOverload(view, overload)}`);
+  const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more; see drumline host list`] : [];
+  return [...lines.slice(0, NAMED_MAX), ...more];
+}
+
+export function describeOverload({ db }: PlanView, { rejectedPerSecond, busyPercent, shardIds }: HostOverload): string {
+  const nameOf = (shardId: ShardId): string => {
+    const name = db.shards.get(shardId)?.spec.name;
+    return name ? `shard ${shardId} (${name})` : `shard ${shardId}`;
+  };
+  const symptoms = [
+    rejectedPerSecond > 0 ? `calls are rejected (${rejectedPerSecond} per second)` : "",
+    busyPercent > 0 ? `application code takes ${busyPercent} % of the event loop` : "",
+  ];
+  return `${symptoms.filter((text) => text !== "").join(", ")}; hot: ${shardIds.map(nameOf).join(", ")}`;
+}
