@@ -1,6 +1,7 @@
 /**
  * Types the lines of README.md into one shell, in the order in which they are printed: the cluster, its repair and its
  * end, and the first object. Only the ports differ. Runs once with `drumline broker` and once with nats-server.
+ * The guide to a custom state machine under masters is followed in the same way.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -17,6 +18,8 @@ import { OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
 
 const OBJECT = "The first object";
 const CLUSTER = "Masters, hosts and a repair";
+const GUIDE = "docs/start/getting-started.md";
+const UNDER_MASTERS = "Your state machine under masters";
 
 interface Shards {
   readonly shards: readonly {
@@ -81,43 +84,75 @@ test("the lines of the README work with nats-server", { skip: skipWithoutNatsSer
   await walkThrough(t, server.port, (line) => line.replace(/^npx drumline broker &$| && kill %\?broker/, ""));
 });
 
-/** A project that has the package, and the two files of the README. */
-async function createProject(): Promise<string> {
+test("the custom state machine of the guide is repaired, and counts each vote once", async (t) => {
+  const limit = limitOf(t);
+  const [natsPort = 0] = await freePortTriples(1);
+  const lines = linesOf(GUIDE, UNDER_MASTERS);
+  const replacePorts = await createPortReplacer(lines, natsPort);
+  const project = await createProject({
+    "votes-app.mts": blocksOf(GUIDE, UNDER_MASTERS, "ts")[0] ?? "",
+    "vote.mjs": replacePorts(blocksOf(GUIDE, UNDER_MASTERS, "js")[0] ?? ""),
+  });
+  const log = join(await tempDir(), "jobs.log");
+  const shell = new Shell(t, project);
+  const terminals = new Terminals(join(project, "cluster"));
+  for (const line of lines.map(replacePorts)) {
+    if (line === "npx drumline status") await awaitHosts(terminals, limit, 3);
+    if (line === "npx drumline shard show poll") {
+      const isReplaced = async () => /replace +done/.test(await typeIn(terminals, "op list --all"));
+      await limit.until("the lost replica is replaced", isReplaced, TYPED);
+      await limit.until("the shard is healthy", () => isHealthy(terminals), TYPED);
+    }
+    // The shell would otherwise report a killed job in the output of the next line.
+    const typed = line.replace(/^kill -9 (.*)/, "$& && ! wait $1");
+    await shell.type(typed.replace("drumline broker", `drumline broker --port ${natsPort}`), log);
+  }
+  assert.equal(await shell.type("jobs -rp", log), "", "no process is left");
+  assert.deepEqual(readdirSync(project).sort(), ["node_modules", "vote.mjs", "votes-app.mts"]);
+});
+
+/** Creates a project that has the package and these files. */
+async function createProject(files: Readonly<Record<string, string>>): Promise<string> {
   const project = await tempDir();
   mkdirSync(join(project, "node_modules"));
   symlinkSync(ROOT, join(project, "node_modules", "drumline"));
-  const [account = "", bank = ""] = blocksOf("README.md", OBJECT, "js");
-  writeFileSync(join(project, "account.mjs"), account);
-  writeFileSync(join(project, "bank.mjs"), bank);
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(project, name), content);
   return project;
 }
 
-/** The lines of the README, with a free port for each of its own. */
-async function readLines(natsPort: number): Promise<string[]> {
-  const lines = [...linesOf("README.md", CLUSTER), ...linesOf("README.md", OBJECT)];
+/** Returns a function that replaces the three ports of each process in `lines` with free ones. */
+async function createPortReplacer(lines: readonly string[], natsPort: number): Promise<(text: string) => string> {
   const named = [...new Set(lines.flatMap((line) => line.match(/\b7\d\d0\b/g) ?? []))];
   const free = await freePortTriples(named.length);
-  return lines.map((line) =>
-    line
-      .replaceAll(/\b7\d\d0\b/g, (port) => String(free[named.indexOf(port)]))
-      .replace("drumline init", `drumline init --nats nats://127.0.0.1:${natsPort}`),
-  );
+  return (text) =>
+    text
+      .replaceAll(/\b(7\d\d)([012])\b/g, (port: string, prefix: string, offset: string) => {
+        const first = free[named.indexOf(`${prefix}0`)] ?? assert.fail(`no process listens on ${port}`);
+        return String(first + Number(offset));
+      })
+      .replace("drumline init", `drumline init --nats nats://127.0.0.1:${natsPort}`);
 }
 
 async function walkThrough(t: TestContext, natsPort: number, adapt: (line: string) => string): Promise<void> {
   const limit = limitOf(t);
-  const project = await createProject();
+  const [account = "", bank = ""] = blocksOf("README.md", OBJECT, "js");
+  const project = await createProject({ "account.mjs": account, "bank.mjs": bank });
   const log = join(await tempDir(), "jobs.log");
   const shell = new Shell(t, project);
   // Waits where the README says to wait, and checks what it says will happen.
   const terminals = new Terminals(join(project, "cluster"));
-  const lines = (await readLines(natsPort)).map(adapt).filter((line) => line !== "");
+  const printed = [...linesOf("README.md", CLUSTER), ...linesOf("README.md", OBJECT)];
+  const replacePorts = await createPortReplacer(printed, natsPort);
+  const lines = printed
+    .map(replacePorts)
+    .map(adapt)
+    .filter((line) => line !== "");
   const wordsOf = (part: string): string => lines.find((line) => line.includes(part)) ?? assert.fail(part);
   const outputs = new Map<string, string>();
   let dead = "";
   for (const line of lines) {
     if (line === "npx drumline status") {
-      await awaitHosts(terminals, limit);
+      await awaitHosts(terminals, limit, 4);
       await refusesSecondInit(terminals, wordsOf("drumline init").replace("npx drumline ", ""));
     }
     if (line.startsWith("kill -9 ")) {
@@ -180,12 +215,12 @@ async function asked<T>(terminals: Terminals, words: string): Promise<T> {
   return JSON.parse(await typeIn(terminals, `${words} --json`)) as T;
 }
 
-async function awaitHosts(terminals: Terminals, limit: Limit): Promise<void> {
+async function awaitHosts(terminals: Terminals, limit: Limit, count: number): Promise<void> {
   await limit.until(
-    "status shows 4 hosts up",
+    `status shows ${count} hosts up`,
     async () => {
       const { stdout, stderr } = await terminals.run("status");
-      if (/hosts +4 up/.test(stdout)) return true;
+      if (new RegExp(`hosts +${count} up`).test(stdout)) return true;
       throw new Error(`${stdout}${stderr}`);
     },
     TYPED,
