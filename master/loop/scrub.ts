@@ -11,7 +11,7 @@
  * of reading themselves. A run ends with the leadership in which it started.
  */
 
-import type { ClientAccess } from "../../shared/access/index.js";
+import type { Access, ClientAccess } from "../../shared/access/index.js";
 import { HostClient } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -357,7 +357,7 @@ function apiOf(view: PlanView, hostId: HostId): string | undefined {
 }
 
 /** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
-export function hostStates(access: ClientAccess): StateSource {
+export function hostStates(access: ClientAccess | Access): StateSource {
   const call = async <T>(apiAddress: string, ask: (client: HostClient) => Promise<T>): Promise<T> => {
     const client = new HostClient(apiAddress, access);
     try {

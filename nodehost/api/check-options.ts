@@ -57,7 +57,7 @@ const MASTER_OPTIONS: Names<MasterLink> = {
   peerSilenceMs: true,
   controlSignatures: true,
 };
-const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true };
+const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true, api: true };
 
 /** Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkOptions(options: NodeHostOptions): void {

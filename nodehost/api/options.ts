@@ -1,5 +1,6 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
 
+import type { ApiNetwork } from "../../shared/access/port.js";
 import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -141,6 +142,8 @@ export interface PortFactories {
   readonly registry?: RegistryFactory;
   /** Locks the data directory. Required if `files` is not the real file system. */
   readonly lock?: (dataDir: string) => Promise<DirectoryLock>;
+  /** Replaces gRPC in simulations, for the API of this host and for its calls to other hosts. @internal */
+  readonly api?: () => ApiNetwork;
 }
 
 /** Creates the log of a host. */

@@ -11,8 +11,9 @@
  *   watches of objects also carry the caller's name and role, which the other host believes because this is a host.
  * - A write goes on to the next host only if it certainly had no effect.
  */
+
 import { Metadata } from "@grpc/grpc-js";
-import { Access, copyCaller } from "../../shared/access/index.js";
+import { Access, type ApiNetwork, copyCaller } from "../../shared/access/index.js";
 import {
   Connection,
   canRetryOnAnotherHost,
@@ -25,6 +26,7 @@ import {
   SilenceError,
 } from "../../shared/client/port.js";
 import type { Metrics } from "../../shared/env/env.js";
+import { REAL_CLIENT_ENV } from "../../shared/env/plain-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -48,6 +50,8 @@ export interface ForwarderOptions {
   /** 0 while this host has joined no deployment. */
   readonly deploymentId?: () => number;
   readonly metrics?: Metrics;
+  /** Default: gRPC. */
+  readonly network?: ApiNetwork | undefined;
 }
 
 /** A call that this host cannot serve. */
@@ -63,7 +67,7 @@ export interface RefusedCall {
 export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
-  readonly #order = new HostOrder();
+  readonly #order: HostOrder;
   /** By the metadata of a caller's stream or watch, and by address. Their streams end by themselves when idle. */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
@@ -71,6 +75,7 @@ export class Forwarder {
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
+    this.#order = new HostOrder(options.network?.env ?? REAL_CLIENT_ENV);
     this.#forwarded = options.metrics?.counter(
       "drumline_forwarded_calls_total",
       "Calls and watches that another host answered, because their client did not or could not call that host",
@@ -177,7 +182,7 @@ export class Forwarder {
   #link(address: string): HostLink {
     let link = this.#links.get(address);
     if (link === undefined) {
-      this.#access ??= new Access({ tls: this.#options.tls });
+      this.#access ??= new Access({ tls: this.#options.tls }, undefined, this.#options.network);
       link = new HostLink(new Connection(address, this.#access, () => {}), this.#marks());
       this.#links.set(address, link);
     }

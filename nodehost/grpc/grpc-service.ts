@@ -64,15 +64,18 @@ export interface GrpcService {
   close(): Promise<void>;
 }
 
+interface Listener {
+  readonly address: string;
+  stop(): Promise<void> | void;
+}
+
 /** Starts the API. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function startNodeHostService(options: GrpcServiceOptions): Promise<GrpcService> {
   const { guard, host, registry, env } = options;
   const service = { ...NODE_HOST_SERVICE, calls: CALLS };
   const limits = new CallLimits(env);
   const deploymentId = deploymentOf(host);
-  const guarded = guard?.serverOptions(service, NODE_HOST_ROLES).interceptors ?? [];
-  const interceptors = [...guarded, refuseOtherDeployments(deploymentId)];
-  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
+  const network = host.options.factories?.api?.();
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
       { method, error: errorText(error) },
@@ -85,21 +88,32 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     now: env.now,
     metrics: env.metrics,
     deploymentId,
+    network,
   });
   const objects = new ObjectService({ host, registry, forwarder, isGuarded: guard !== undefined });
   const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
   const streams = new CallStreams({ calls, objects, env, limits });
   const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
-  server.addService(service, { ...unary, calls: (stream: CallsDuplex) => streams.serve(stream) });
   const serveLocal = (stream: CallsDuplex): void => {
     limits.addLocal(stream.metadata);
     streams.serve(stream);
   };
-  const address = await bindServer(server, options.address, guard);
-  limits.limitConnections(server);
+  const listenOnGrpc = async (): Promise<Listener> => {
+    const guarded = guard?.serverOptions(service, NODE_HOST_ROLES).interceptors ?? [];
+    const interceptors = [...guarded, refuseOtherDeployments(deploymentId)];
+    const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
+    server.addService(service, { ...unary, calls: (stream: CallsDuplex) => streams.serve(stream) });
+    const bound = await bindServer(server, options.address, guard);
+    limits.limitConnections(server);
+    return { address: bound, stop: () => closeServer(server) };
+  };
+  const { address, stop }: Listener =
+    network === undefined
+      ? await listenOnGrpc()
+      : { address: options.address, stop: network.listen(options.address, { ...unary, calls: serveLocal }) };
   const close = async (): Promise<void> => {
     await streams.close();
-    await closeServer(server);
+    await stop();
     forwarder.close();
   };
   return { address, serveLocal: guard === undefined ? serveLocal : undefined, close };

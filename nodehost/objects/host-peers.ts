@@ -3,19 +3,20 @@
  * learns the keyspaces from the host's own gRPC API when they are first needed.
  */
 
+import { Access } from "../../shared/access/index.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { SlotMap } from "../../shared/client/objects/slot-map.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
-import type { MutualTls } from "../../shared/tls/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { NodeHostOptions } from "../api/options.js";
 import type { ObjectPeers } from "./run/replica-port.js";
 
 interface OwnHost {
   readonly apiAddress: string;
-  readonly options: { readonly mutualTls?: MutualTls; readonly master?: object };
+  readonly options: Pick<NodeHostOptions, "mutualTls" | "master" | "factories">;
 }
 
 interface Connection {
@@ -83,7 +84,8 @@ export class HostPeers implements ObjectPeers {
     if (apiAddress === "")
       throw new OpError("DL_ERR_INVALID_CONFIG", "apiAddress is missing: a host needs one to call objects");
     const { signal } = this.#closed;
-    const registry = await ShardRegistry.open([apiAddress], { tls: options.mutualTls }, { signal });
+    const access = new Access({ tls: options.mutualTls }, undefined, options.factories?.api?.());
+    const registry = await ShardRegistry.open([apiAddress], access, { signal });
     const slots = new SlotMap(registry, undefined);
     const shards = new ShardClient(registry);
     shards.locate = slots.locate;

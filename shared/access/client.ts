@@ -1,14 +1,16 @@
 /** Credentials of gRPC clients: a CA to verify the server, and a certificate or token to identify the caller. */
+
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
-import { createPlainEnv } from "../env/plain-env.js";
+import { type ClientEnv, createPlainEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
 import { isSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { Names } from "../input/option-names.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 import { OptionCheck } from "./option-check.js";
+import type { ApiNetwork, CallsDuplex } from "./port.js";
 
 /** TLS for connections to the servers of a deployment. */
 export interface ClientTls extends ClientCertificateFiles {
@@ -36,9 +38,7 @@ export interface Channel {
 export interface OwnHost {
   readonly address: string;
   /** Opens a call stream without a socket. It behaves like the call of grpc-js. */
-  openCalls(
-    metadata: Metadata,
-  ): Pick<NodeJS.ReadableStream, "on"> & { write(message: object): void; end(): void; cancel(): void };
+  openCalls(metadata: Metadata): CallsDuplex;
 }
 
 /**
@@ -53,15 +53,22 @@ function isAccess(access: ClientAccess | Access): access is Access {
   return typeof Object(access).channel === "function";
 }
 
+/** Not a method, because `access` may come from an older copy of this package. */
+export function clientEnvOf(access: Access): ClientEnv {
+  return access.network?.env ?? REAL_CLIENT_ENV;
+}
+
 /** Reads the files once, for all connections. */
 export class Access {
   readonly ownHost: OwnHost | undefined;
+  /** Set only in simulations. @internal */
+  readonly network?: ApiNetwork | undefined;
   readonly #certificates: Certificates | undefined;
   readonly #checkHostName: boolean;
   readonly #token: string | undefined;
 
   /** Throws DL_ERR_INVALID_CONFIG. */
-  constructor(access: ClientAccess, ownHost?: OwnHost) {
+  constructor(access: ClientAccess, ownHost?: OwnHost, network?: ApiNetwork) {
     const { tls, token } = access;
     const check = new OptionCheck("The client");
     check.names(access, ACCESS_OPTIONS);
@@ -79,6 +86,7 @@ export class Access {
     this.#checkHostName = tls?.checkHostName ?? true;
     this.#token = token;
     this.ownHost = ownHost;
+    this.network = network;
   }
 
   /** Accepts an Access of another copy of this package too: read as options, it would mean "no TLS". @internal */

@@ -4,7 +4,7 @@
  */
 import { randomBytes, randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
-import { type Env, pause, type Random, silentLogger, type Timers } from "./env.js";
+import { type Env, pause, type Random, silentLogger, type TimerHandle, type Timers } from "./env.js";
 
 export function createPlainEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "random" | "logger"> {
   return {
@@ -18,27 +18,25 @@ export function createPlainEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "
 
 /** Resolves after `ms`, or at once when the signal aborts. Unlike the timers of an Env, it keeps the process alive. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  const after: Timers["after"] = (delayMs, call) => {
-    const timer = setTimeout(call, delayMs);
-    return { cancel: () => clearTimeout(timer) };
-  };
-  return pause({ after }, ms, signal);
+  return pause(REAL_CLIENT_ENV.timers, ms, signal);
 }
 
 /** Node fires timers with a longer delay after one millisecond. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+function startTimer(delayMs: number, call: () => void, keepsAlive: boolean): TimerHandle {
+  let timer: NodeJS.Timeout;
+  const begin = (leftMs: number): void => {
+    const partMs = Math.min(leftMs, TIMER_MS_MAX);
+    timer = setTimeout(leftMs > partMs ? () => begin(leftMs - partMs) : call, partMs);
+    if (!keepsAlive) timer.unref();
+  };
+  begin(delayMs);
+  return { cancel: () => clearTimeout(timer) };
+}
+
 const realTimers: Timers = {
-  after(delayMs, call) {
-    let timer: NodeJS.Timeout;
-    const begin = (leftMs: number): void => {
-      const partMs = Math.min(leftMs, TIMER_MS_MAX);
-      timer = setTimeout(leftMs > partMs ? () => begin(leftMs - partMs) : call, partMs);
-      timer.unref();
-    };
-    begin(delayMs);
-    return { cancel: () => clearTimeout(timer) };
-  },
+  after: (delayMs, call) => startTimer(delayMs, call, false),
   every(intervalMs, call) {
     const timer = setInterval(call, intervalMs);
     timer.unref();
@@ -48,6 +46,14 @@ const realTimers: Timers = {
     const handle = setImmediate(call);
     return { cancel: () => clearImmediate(handle) };
   },
+};
+
+/** The part of an Env that clients use. Here `timers.after` keeps the process alive, because a caller waits for it. */
+export type ClientEnv = Pick<Env, "now" | "wallClockMs" | "timers" | "random">;
+
+export const REAL_CLIENT_ENV: ClientEnv = {
+  ...createPlainEnv(),
+  timers: { ...realTimers, after: (delayMs, call) => startTimer(delayMs, call, true) },
 };
 
 const POOL_BYTES = 4096;

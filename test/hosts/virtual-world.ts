@@ -4,8 +4,6 @@
  *
  * An Env can be killed: the timers of a crashed host never fire again.
  */
-// Not the global one, which test/bench/count replaces.
-import { setImmediate } from "node:timers";
 import * as zlib from "node:zlib";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { type Env, type Logger, noMetrics, type Random, type TimerHandle } from "../../shared/env/env.js";
@@ -125,7 +123,7 @@ export class VirtualWorld {
     };
     const block = (forMs: number): void => {
       blockedUntilMs = env.now() + forMs;
-      stalledUntilMs = blockedUntilMs;
+      stalledUntilMs = Math.max(stalledUntilMs, blockedUntilMs);
     };
     const enter = (call: () => void): void => {
       if (dead) return;

@@ -1,9 +1,11 @@
 /**
- * Clients of the shards in a simulated system: append unique values and read linearizably through any host with a
- * member, one operation at a time per shard. In the end their history must be possible (test/hosts/history.ts).
+ * The callers of the kv shards in a simulated system. They share a real ShardClient, append unique values and read
+ * linearizably, one operation at a time per shard. In the end their history must be possible (test/hosts/history.ts).
  */
+
 import { decodeKvAnswer, decodeKvNumber, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
-import { type NodeHost, noOpSession, type RequestResult, type RequestState } from "../../nodehost/index.js";
+import { isOpError, type NodeHost, type RequestState } from "../../nodehost/index.js";
+import { type HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import { History, type Operation, VALUE_END } from "../hosts/history.js";
@@ -11,18 +13,15 @@ import type { Ledger } from "./ledger.js";
 import type { SimSystem } from "./system.js";
 
 const FILLER_BYTES = 100_000;
-
-interface Open {
-  readonly number: number;
-  readonly next: () => void;
-}
+const QUERY = encodeKvQuery({ op: "get", key: kvBytes("x") });
 
 export class Clients {
   readonly history = new History();
   readonly #system: SimSystem;
   readonly #ledger: Ledger;
   readonly #served = new Set<ShardId>();
-  readonly #open = new Map<Operation, Open>();
+  #shards: ShardClient | undefined;
+  #open = 0;
   #running = true;
   #values = 0;
 
@@ -32,7 +31,17 @@ export class Clients {
   }
 
   get openCount(): number {
-    return this.#open.size;
+    return this.#open;
+  }
+
+  /** Connects at first use. */
+  get shards(): ShardClient {
+    if (this.#shards === undefined) {
+      const registry = ShardRegistry.create(this.#system.apiAddresses, this.#system.clientAccess());
+      this.#shards = new ShardClient(registry);
+      void registry.start({ timeoutMs: Number.MAX_SAFE_INTEGER });
+    }
+    return this.#shards;
   }
 
   /** Starts the client of a shard that exists by now, unless it has one. */
@@ -60,69 +69,51 @@ export class Clients {
     this.#running = false;
   }
 
-  /** Ends all operations on this machine as unknown, because nobody will answer them. */
-  died(number: number): void {
-    for (const [operation, open] of [...this.#open]) {
-      if (open.number !== number) continue;
-      this.#open.delete(operation);
-      this.history.end(operation, "maybe", "host died");
-      open.next();
-    }
-  }
-
   #pause(shardId: ShardId): void {
     const { cluster, options } = this.#system;
     cluster.env.timers.after(cluster.world.random.next() * 12 * options.rttMs, () => {
-      if (this.#running && this.#served.has(shardId)) this.#act(shardId);
+      if (this.#running && this.#served.has(shardId)) void this.#act(shardId);
     });
   }
 
-  #act(shardId: ShardId): void {
+  async #act(shardId: ShardId): Promise<void> {
+    const { world } = this.#system;
+    const operation =
+      world.random.next() < 0.3
+        ? this.history.begin("read", String(shardId), "")
+        : this.history.begin("append", String(shardId), `${++this.#values}${VALUE_END}`);
+    this.#open += 1;
+    try {
+      await this.#perform(shardId, operation);
+      this.history.end(operation, "ok", "");
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      const hadNoEffect = operation.kind === "read" || error.outcome === "rejected";
+      this.history.end(operation, hadNoEffect ? "no" : "maybe", error.message);
+    }
+    this.#open -= 1;
+    world.note(`${operation.kind} ${operation.value} ${operation.outcome} ${operation.seen?.length ?? ""}`);
+    this.#pause(shardId);
+  }
+
+  async #perform(shardId: ShardId, operation: Operation): Promise<void> {
+    const client = this.#clientFor(shardId);
+    const limit = { timeoutMs: 20 * this.#system.options.rttMs };
+    if (operation.kind === "read") operation.seen = textOf(await client.read(shardId, QUERY, limit));
+    else {
+      const command = encodeKvCommand({ op: "append", key: kvBytes("x"), value: kvBytes(operation.value) });
+      operation.lengthAfter = decodeKvNumber((await client.propose(shardId, command, limit)).data);
+    }
+  }
+
+  /** ShardClient avoids followers and unhealthy hosts, so half of the calls go directly to a random member. */
+  #clientFor(shardId: ShardId): ShardClient | HostClient {
+    const { world, apiAddresses } = this.#system;
     const membership = this.#ledger.newest(shardId);
-    const targets = membership === undefined ? [] : [...membersOf(membership)];
-    const { random } = this.#system.world;
-    const number = this.#system.numberOf(targets[random.int(targets.length)]?.[1] ?? "");
-    const host = this.#system.cluster.machines[number]?.host;
-    const next = (): void => this.#pause(shardId);
-    if (host === undefined) next();
-    else if (random.next() < 0.3) this.#read(host, shardId, { number, next });
-    else this.#append(host, shardId, { number, next });
-  }
-
-  #append(host: NodeHost, shardId: ShardId, open: Open): void {
-    this.#values += 1;
-    const operation = this.history.begin("append", String(shardId), `${this.#values}${VALUE_END}`);
-    this.#open.set(operation, open);
-    const command = encodeKvCommand({ op: "append", key: kvBytes("x"), value: kvBytes(operation.value) });
-    const timeoutMs = 20 * this.#system.options.rttMs;
-    this.#settled(host.propose(noOpSession(shardId), command, { timeoutMs }), operation, (outcome) => {
-      if (outcome.result?.data !== undefined) operation.lengthAfter = decodeKvNumber(outcome.result.data);
-      const { code, error } = outcome;
-      return code === "completed" ? "ok" : error?.outcome === "rejected" ? "no" : "maybe";
-    });
-  }
-
-  #read(host: NodeHost, shardId: ShardId, open: Open): void {
-    const operation = this.history.begin("read", String(shardId), "");
-    this.#open.set(operation, open);
-    const request = host.readIndex(shardId, { timeoutMs: 20 * this.#system.options.rttMs });
-    this.#settled(request, operation, ({ code }) => {
-      const seen = code === "completed" ? contentOf(host, request) : undefined;
-      if (seen !== undefined) operation.seen = seen;
-      return seen === undefined ? "no" : "ok";
-    });
-  }
-
-  #settled(request: RequestState, operation: Operation, outcomeOf: (result: RequestResult) => "ok" | "no" | "maybe") {
-    request.onSettled((result) => {
-      const open = this.#open.get(operation);
-      if (open === undefined) return;
-      this.#open.delete(operation);
-      const outcome = outcomeOf(result);
-      this.history.end(operation, outcome, `${result.code} ${result.error?.message ?? ""}`);
-      this.#system.world.note(`${operation.kind} ${operation.value} ${outcome} ${operation.seen?.length ?? ""}`);
-      open.next();
-    });
+    if (membership === undefined || world.random.next() < 0.5) return this.shards;
+    const members = [...membersOf(membership)];
+    const address = apiAddresses[this.#system.numberOf(members[world.random.int(members.length)]?.[1] ?? "")];
+    return address === undefined ? this.shards : this.shards.host(address);
   }
 
   /** Everything impossible in the history of a shard, checked after the faults have ended, or beside `faulty` hosts. */
@@ -144,10 +135,13 @@ export class Clients {
 
 function contentOf(host: NodeHost, request: RequestState): string | undefined {
   try {
-    const answer = host.readLocalNode(request, encodeKvQuery({ op: "get", key: kvBytes("x") }));
-    if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
-    return Buffer.from(decodeKvAnswer(answer).bytes).toString("utf8");
+    return textOf(host.readLocalNode(request, QUERY));
   } catch {
     return undefined; // stopped, removed or restoring by now
   }
+}
+
+function textOf(answer: unknown): string {
+  if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
+  return Buffer.from(decodeKvAnswer(answer).bytes).toString("utf8");
 }

@@ -1,33 +1,30 @@
 /**
  * A keyspace of objects in a simulated system: its clients, and the operator who has its shards split. Each client
- * counts in one object, which tells its neighbour of every step. Clients keep old ranges, so parents must forward.
+ * counts in one object, which tells its neighbour of every step. Calls and messages go through the real object client.
  */
+
 import { type KeyspaceRecord, openSplits, slotsOf } from "../../master/db/index.js";
 import { explainGrowth } from "../../master/plan/index.js";
-import { type App, isOpError, type NodeHost, OpError } from "../../nodehost/index.js";
-import type { ObjectPeers } from "../../nodehost/objects/run/replica-port.js";
+import { type App, isOpError, type NodeHost } from "../../nodehost/index.js";
 import { DiskObjectMachine } from "../../nodehost/objects/state/disk-machine.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
-import {
-  type CommandContext,
-  decodeValue,
-  defineObject,
-  encodeValue,
-  objectApp,
-  objectCalls,
-} from "../../nodehost/objects.js";
+import { type CommandContext, defineObject, objectApp, objectCalls } from "../../nodehost/objects.js";
+import { defined } from "../../shared/assert.js";
+import { connectWith } from "../../shared/client/objects/connect.js";
+import type { ObjectClient } from "../../shared/client/objects/object-client.js";
 import { type Env, pause } from "../../shared/env/env.js";
-import { type ObjectAnswer, type ObjectCall, typeForBrowser } from "../../shared/objects/port.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { ObjectHandle } from "../../shared/objects/define.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { SimLmdb } from "../hosts/sim-lmdb.js";
-import { mayRepeat, type Range, shardIn } from "../hosts/sim-registry.js";
+import { mayRepeat, type Range } from "../hosts/sim-registry.js";
 import { adminOf } from "./admin.js";
 import type { SimSystem } from "./system.js";
 
 export const OBJECTS_APP = "counters";
 const NAME = "main";
 const KEYS = Array.from({ length: 6 }, (_, i) => `counter-${i}`);
+/** The masters choose an id for each 0. */
+const FIRST_SHARD_IDS = [0, 0];
 const SHARDS_MAX = 6;
 const CACHE_BYTES = 8_000;
 
@@ -56,10 +53,10 @@ export class SimKeyspace {
   readonly #system: SimSystem;
   readonly #note: (text: string) => void;
   readonly #lmdbs = new Map<number, SimLmdb>();
-  /** All ranges that there have been, oldest first. */
-  readonly #maps: (readonly Range[])[] = [];
+  #newestRanges: readonly Range[] = [];
   readonly #counted = new Map<string, number>();
   readonly #problems: string[] = [];
+  #client: ObjectClient | undefined;
   #isRunning = true;
   #open = 0;
   #calls = 0;
@@ -71,7 +68,7 @@ export class SimKeyspace {
 
   /** Number of published splits. */
   get splits(): number {
-    return Math.max(0, this.#maps.length - 1);
+    return Math.max(0, this.#ranges().length - FIRST_SHARD_IDS.length);
   }
 
   get acknowledged(): number {
@@ -92,16 +89,8 @@ export class SimKeyspace {
     };
   }
 
-  /** Hosts know new ranges as soon as a master does. The simulator of objects (test/hosts) lets them lag. */
   serve(host: NodeHost): void {
-    const has = (shardId: ShardId) => this.#ranges().some((range) => range.shardId === shardId);
-    const peers: ObjectPeers = {
-      mapVersion: () => this.#ranges().length,
-      shardOf: (from, key) => (has(from) ? shardIn(this.#ranges(), key) : undefined),
-      successorOf: (from, key) => (has(from) ? undefined : shardIn(this.#ranges(), key)),
-      call: (call) => this.#attempt({ ...call, type: typeForBrowser(call.type) ?? call.type, caller: undefined }),
-    };
-    objectCalls(host, { commandLimitMs: 0, peers });
+    objectCalls(host, { commandLimitMs: 0 });
   }
 
   /** Why the keyspace does not exist yet; "" if it does. Asks the masters for it. */
@@ -113,11 +102,13 @@ export class SimKeyspace {
     const settings = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries, compactionOverhead: 5 };
     const members = { voters: seed % 5 === 0 ? 1 : 3, nonVotings: seed % 3 === 0 && hosts > 4 ? 1 : 0, witnesses: 0 };
     const spec = { name: NAME, app: OBJECTS_APP, ...members, placement: [], region: "", settings };
-    master.store.propose({ kind: "createKeyspace", spec, shardIds: [0, 0], atMs: 0 }).catch(() => {});
+    master.store.propose({ kind: "createKeyspace", spec, shardIds: FIRST_SHARD_IDS, atMs: 0 }).catch(() => {});
     return "V1: the keyspace is not made";
   }
 
-  startClients(): void {
+  async startClients(): Promise<void> {
+    const system = this.#system;
+    this.#client = await system.world.until(connectWith(system.clientAccess(), system.apiAddresses, {}));
     for (const [at, key] of KEYS.entries()) void this.#count(key, KEYS[(at + 1) % KEYS.length] ?? key);
   }
 
@@ -168,7 +159,7 @@ export class SimKeyspace {
       let found = "";
       for (let tries = 0; tries < 20 && found !== JSON.stringify(expected); tries++) {
         if (tries > 0) await world.run(timing.downMs);
-        found = JSON.stringify(await world.until(this.#call(key, "counts", [])));
+        found = JSON.stringify(await world.until(this.#call(key, (counter) => counter.counts())));
       }
       if (found !== JSON.stringify(expected)) return [`${key} has ${found}, expected ${JSON.stringify(expected)}`];
     }
@@ -190,10 +181,10 @@ export class SimKeyspace {
     for (const { store } of this.#system.masters.values()) {
       const record: KeyspaceRecord | undefined = store.view().keyspaces.get(NAME);
       if (record === undefined || record.ranges.some(({ shardId }) => shardId === 0)) continue;
-      if (record.ranges.length <= (this.#maps.at(-1)?.length ?? 0)) continue;
-      this.#maps.push(slotsOf(record).map(([shardId, slots]) => ({ shardId, ...slots })));
+      if (record.ranges.length <= this.#newestRanges.length) continue;
+      this.#newestRanges = slotsOf(record).map(([shardId, slots]) => ({ shardId, ...slots }));
     }
-    return this.#maps.at(-1) ?? [];
+    return this.#newestRanges;
   }
 
   async #count(key: string, neighbour: string): Promise<void> {
@@ -201,7 +192,7 @@ export class SimKeyspace {
     this.#open += 1;
     try {
       for (let count = 1; this.#isRunning; count++) {
-        const answer = await this.#call(key, "add", [neighbour]);
+        const answer = await this.#call(key, (counter) => counter.add(neighbour));
         if (answer !== count) this.#problems.push(`call ${count} of ${key} was answered with ${answer}`);
         this.#counted.set(key, count);
         await this.#pause(world.random.next() * 30 * options.rttMs);
@@ -215,37 +206,23 @@ export class SimKeyspace {
   }
 
   async #recount(key: string): Promise<void> {
-    const { own } = Object(await this.#call(key, "counts", []));
+    const { own } = await this.#call(key, (counter) => counter.counts());
     if (own === (this.#counted.get(key) ?? 0) + 1) this.#counted.set(key, own);
   }
 
-  /** Repeats the call under one id until it is answered. Each attempt takes the newest ranges, or any earlier ones. */
-  async #call(key: string, name: string, args: readonly unknown[]): Promise<unknown> {
+  /** Repeats the call under one idempotency key until it is answered. */
+  async #call<T>(key: string, call: (counter: ObjectHandle<typeof Counter>) => Promise<T>): Promise<T> {
     const { world, options } = this.#system;
-    const id = { client: key, number: ++this.#calls, latestMs: Math.floor(world.wallClockMs) + 240_000, confirmed: 0 };
-    const call = { type: Counter.name, key, name, args: encodeValue(args, "arguments"), id };
+    const idempotencyKey = `call-${++this.#calls}`;
     for (;;) {
-      const newest = this.#ranges();
-      const ranges = world.random.int(2) === 0 ? newest : (this.#maps[world.random.int(this.#maps.length)] ?? newest);
       try {
-        return decodeValue((await this.#attempt({ ...call, shardId: shardIn(ranges, key) })).value);
+        return await call(defined(this.#client, "a connected client").object(Counter, key, { idempotencyKey }));
       } catch (error) {
         const isGone = isOpError(error) && error.code === "DL_ERR_REPLICA_REMOVED";
         if (!mayRepeat(error) && !isGone) throw error;
       }
       await this.#pause(world.random.next() * 4 * options.rttMs);
     }
-  }
-
-  /** On any host with a replica. One that crashes never answers. */
-  async #attempt(call: ObjectCall): Promise<ObjectAnswer> {
-    const { hostMachines, world, options, deadSince } = this.#system;
-    const able = hostMachines.filter(({ host, number }) => !deadSince.has(number) && host?.machineOf(call.shardId));
-    const timeoutMs = 10 * options.rttMs;
-    const called = able[world.random.int(Math.max(1, able.length))]?.host?.objects?.call(call, { timeoutMs });
-    const answer = await Promise.race([...(called === undefined ? [] : [called]), this.#pause(timeoutMs)]);
-    if (answer === undefined) throw new OpError("DL_ERR_TIMEOUT");
-    return answer;
   }
 
   async #pause(ms: number): Promise<undefined> {

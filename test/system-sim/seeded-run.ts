@@ -154,7 +154,6 @@ export class SystemRun {
   /** Simulates a power loss of a machine. */
   kill(number: number): void {
     this.system.crash(number);
-    this.clients.died(number);
     for (const each of this.#invariants) each.onCrash?.(number);
   }
 
@@ -188,7 +187,9 @@ export class SystemRun {
   }
 
   #holdsObjects({ host }: SimMachine, shardId: ShardId): boolean {
-    return this.keyspace !== undefined && host?.getShardInfo(shardId, { skipStateHash: true }).app === OBJECTS_APP;
+    return (
+      this.system.objects !== undefined && host?.getShardInfo(shardId, { skipStateHash: true }).app === OBJECTS_APP
+    );
   }
 
   #aborted(): ShardId[] {
@@ -221,7 +222,7 @@ export class SystemRun {
       return made < options.shards ? "V1: shards are not made" : "";
     }, limitMs);
     await this.#until(() => this.keyspace?.create() || whyNotWhole(this), limitMs);
-    this.keyspace?.startClients();
+    await this.keyspace?.startClients();
     if (options.isLasting === true && system.sizes === undefined) await this.clients.fill(this.#living());
     await this.#fill(limitMs);
   }
@@ -262,11 +263,14 @@ export class SystemRun {
 
   /** Runs the configured number of events with faults. */
   async trouble(): Promise<void> {
-    const { world } = this.system;
+    const { world, api } = this.system;
     this.nemesis.start();
+    // The timers of clients do not count, because they would shorten the phase.
+    const events = (): number => world.fired - api.events;
     // Heaps and copies use up events, and a run with sizes should meet as many faults as one without.
-    const until = world.fired + this.options.events * (this.options.sizes === undefined ? 1 : 1.5);
-    while (world.fired < until && this.#problem === "") await world.runEvents(Math.min(until, world.fired + 256));
+    const until = events() + this.options.events * (this.options.sizes === undefined ? 1 : 1.5);
+    while (events() < until && this.#problem === "")
+      await world.runEvents(world.fired + Math.min(until - events(), 256));
     this.#stopIfBroken();
   }
 

@@ -7,12 +7,15 @@
 import { PlannerRounds, type PlannerRunner } from "../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../master/detect/index.js";
 import { type KnownMasters, Master, type MasterOptions } from "../../master/loop/index.js";
+import { hostStates } from "../../master/loop/scrub.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { Access, type ApiNetwork } from "../../shared/access/index.js";
 import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { HostId } from "../../shared/types/ids.js";
+import { SimApi } from "../hosts/sim-api.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import { SimHeap } from "../hosts/sim-heap.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
@@ -22,6 +25,8 @@ import { type BusTap, ProcessBus } from "./process-bus.js";
 import { SimSizes } from "./sizes.js";
 
 export const DEPLOYMENT = 77;
+/** The address of the machine on which all clients run. */
+export const CLIENT_MACHINE = "clients.sim:0";
 const NEVER_MS = 1e12;
 const ASK_AGAIN_MS = 500;
 
@@ -47,6 +52,10 @@ export class SimSystem {
   readonly timing: DetectTiming;
   readonly cluster: SimCluster;
   readonly broker: SimBroker;
+  /** The connections of clients to hosts, and of hosts that call each other's API. */
+  readonly api: SimApi;
+  /** Added to the round trip time between clients and hosts. */
+  clientRttMs = 0;
   /** Running masters by machine number. */
   readonly masters = new Map<number, Master>();
   /**
@@ -61,6 +70,8 @@ export class SimSystem {
   planner: PlannerRunner["ask"] = async () => [];
   /** The objects of the hosts, if there is a keyspace. */
   objects: { appOf(number: number, env: Env): App; serve(host: NodeHost): void } | undefined;
+  /** The kv app of each host. */
+  kvOf: (number: number) => App = () => kvApp();
   /** Masters that start without the module. */
   readonly withoutPlanner = new Set<number>();
   /** Processor time that each host has used. Only scenarios raise it. */
@@ -93,6 +104,12 @@ export class SimSystem {
       hostOptions: (machine) => this.#hostOptions(machine),
     });
     this.broker = new SimBroker({ env: this.cluster.env, faults: { minDelayMs: 0.2, maxDelayMs: slowest } });
+    this.api = new SimApi({
+      env: this.cluster.env,
+      reaches: (from, to) => this.cluster.network.reaches(from, to),
+      delayMs: (from, to) =>
+        0.2 + this.world.random.next() + (from === CLIENT_MACHINE || to === CLIENT_MACHINE ? this.clientRttMs / 2 : 0),
+    });
     this.sizes = options.sizes && new SimSizes(options.sizes, () => this.world.nowMs);
     for (const machine of this.hostMachines) this.sizes?.mount(machine);
   }
@@ -107,6 +124,20 @@ export class SimSystem {
 
   get masterMachines(): readonly SimMachine[] {
     return this.cluster.machines.slice(this.options.hosts);
+  }
+
+  get apiAddresses(): readonly string[] {
+    return this.hostMachines.map(apiAddressOf);
+  }
+
+  /** Makes a real client use the simulated network and clock. */
+  clientAccess(): Access {
+    const network = this.api.networkOf({ address: CLIENT_MACHINE, env: this.cluster.env, enter: (call) => call() });
+    return new Access({}, undefined, network);
+  }
+
+  #networkOf({ address, enter }: SimMachine, env: Env): ApiNetwork {
+    return this.api.networkOf({ address, env, enter });
   }
 
   isMaster(number: number): boolean {
@@ -225,10 +256,13 @@ export class SimSystem {
     const limitBytes = this.heapLimits.get(number);
     const heap = limitBytes === undefined ? undefined : new SimHeap(process.env.timers, limitBytes, limitBytes / 10);
     if (heap !== undefined) this.heaps.set(number, heap);
-    const sized = this.sizes?.declaring(number, kvApp(), heap) ?? kvApp();
+    const sized = this.sizes?.declaring(number, this.kvOf(number), heap) ?? this.kvOf(number);
     const kv = machine.sickness.infect(heap?.holding(sized) ?? sized);
+    const network = this.#networkOf(machine, process.env);
     return {
       ...process,
+      apiAddress: apiAddressOf(machine),
+      factories: { ...process.factories, api: () => network },
       env: { ...process.env, heap, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
@@ -245,7 +279,7 @@ export class SimSystem {
     const { env, dataDir, rttMs, files, factories } = this.cluster.newProcess(machine);
     const bus = this.#connect(machine, "master");
     const members = this.masterMachines.map(({ address }, i) => {
-      return { replicaId: i + 1, raftAddress: address, apiAddress: address.replace("7500", "7501") };
+      return { replicaId: i + 1, raftAddress: address, apiAddress: apiAddressOf({ address }) };
     });
     const isEmpty = this.#emptyMasters.has(number);
     while (isEmpty && !this.#askAsEmpty(machine.address)) {
@@ -265,6 +299,7 @@ export class SimSystem {
       tuning: this.#tuning(),
       rttMs,
       host: { files, factories },
+      states: hostStates(new Access({}, undefined, this.#networkOf(machine, env))),
       askHost: askHostFrom(this, number, env),
       transferLeaders: transferLeadersFrom(this, number),
       onFatal: (error) => this.#listeners.failed(machine, error),
@@ -315,6 +350,7 @@ export class SimSystem {
     this.unlinkedSince.delete(number);
     if (!this.deadSince.has(number)) this.deadSince.set(number, this.world.nowMs);
     this.cluster.crash(number);
+    this.api.crash(this.cluster.machine(number).address);
   }
 
   /** Freezes the process of a machine. Returns false if it does not run. */
@@ -349,6 +385,10 @@ export class SimSystem {
     this.wipedMs.set(number, this.world.nowMs);
     this.cluster.machine(number).restore();
   }
+}
+
+function apiAddressOf({ address }: Pick<SimMachine, "address">): string {
+  return address.replace("7500", "7501");
 }
 
 function earlier(a: number | undefined, b: number | undefined): number | undefined {

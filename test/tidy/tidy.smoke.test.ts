@@ -136,21 +136,12 @@ const REAL_TIME = new Map([
   ["shared/lmdb/live-reader.ts", "is a child process that reads a real disk"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
-  ["shared/client/shards/attempts.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/call-stream.ts", "runs in applications, over real connections"],
   ["shared/access/grpc-client.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/host-link.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/host-order.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/open-calls.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/liveness.ts", "runs in applications, over real connections"],
   ["shared/client/masters/master-link.ts", "runs in applications, over real connections"],
   ["shared/client/objects/find-wait.ts", "runs in applications, over real connections"],
   ["shared/client/objects/page-window.ts", "runs in applications, over real connections"],
-  ["shared/client/objects/call-ids.ts", "sets until when hosts accept a call"],
   ["shared/client/masters/calls.ts", "runs in applications, over real connections"],
   ["shared/client/masters/views.ts", "writes the time for people"],
-  ["shared/client/shards/shard-registry.ts", "runs in applications, over real connections"],
-  ["shared/client/shards/shard-watch.ts", "runs in applications, over real connections"],
   ["nodehost/grpc/grpc-service.ts", "closes real connections"],
   ["nodehost/datadir/host-dir.ts", "writes the time for people"],
   ["nodehost/instances/start-instances.ts", "keeps the process alive between restarts"],
@@ -173,7 +164,7 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
   // supply a clock. The check of the data keeps its interval across restarts. The marks of the change feed are times of day.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/objects\/connect\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
+    /^(shared\/(env|tls|client\/masters)\/|shared\/client\/(objects\/connect|shards\/shard-registry)\.ts$|master\/|nodehost\/.*\/(exporter|host-clock|data-check)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 

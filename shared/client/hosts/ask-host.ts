@@ -1,9 +1,9 @@
 /** Asks a host which deployment it belongs to, and which replicas it runs. */
-import { type Access, GrpcClient } from "../../access/index.js";
+import { type Access, openChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
-import { callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
+import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
 import { CONNECT_MS, type Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
 
@@ -26,20 +26,20 @@ export interface HostQuestion {
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
-  const client = new GrpcClient(apiAddress, access);
+  const channel = openChannel(apiAddress, access);
   const limit = { timeoutMs: about === undefined ? ASK_MS : ASK_MS + RELAY_MS, ...(signal && { signal }) };
   try {
-    const reply = await callUnary(client, NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
+    const reply = await channel.call(NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
     const replicas = reply.replicas.map(({ shardId, replicaId, isLeader }) => {
       return { shardId: shardId ?? 0, replicaId: replicaId ?? 0, isLeader: isLeader === true };
     });
     return { deploymentId: reply.deploymentId, hostId: reply.hostId, dataSetId: reply.dataSetId, replicas };
   } catch (error) {
     if (about !== undefined || !isOpError(error) || error.code !== "DL_ERR_NOT_IMPLEMENTED") throw error;
-    const info = await callUnary(client, NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
+    const info = await channel.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
     return hostAnswerOf(nodeHostInfoFromWire(info));
   } finally {
-    client.close();
+    channel.close();
   }
 }
 

@@ -1,8 +1,10 @@
 /** A call stream whose replies get lost while its host answers pings. The test moves the clock and the timers. */
+
 import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import type { CallsReplySent } from "../../wire/index.js";
 import { SHARD_WINDOW_BYTES } from "./call-queue.js";
@@ -24,13 +26,13 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
     const cancel = () => stream.destroy(Object.assign(new Error(), { code: 1, details: "" }));
     return Object.assign(stream, { write: () => true, cancel });
   };
-  const liveness = new Liveness(
-    async () => answersPings,
-    () => false,
-    undefined,
-    async () => accepts,
-  );
-  const connection = { address: "host", liveness, openCalls, ready: async () => {}, silence() {} };
+  const env = REAL_CLIENT_ENV;
+  const liveness = new Liveness(env, {
+    ping: async () => answersPings,
+    hasMoved: () => false,
+    acceptsConnection: async () => accepts,
+  });
+  const connection = { address: "host", env, liveness, channel: { openCalls }, ready: async () => {}, silence() {} };
   const link = new HostLink(connection as unknown as Connection);
   return {
     link,

@@ -5,9 +5,12 @@
  * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
  * `unknown`, unless the host says that it did not accept it.
  */
-import { performance } from "node:perf_hooks";
+
 import type { Metadata, ServiceError } from "@grpc/grpc-js";
+import type { CallsDuplex } from "../../access/index.js";
 import { MalformedError } from "../../codec/bytes.js";
+import type { TimerHandle } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
@@ -22,7 +25,7 @@ import {
   opErrorOf,
 } from "../../wire/index.js";
 import { CallQueue } from "./call-queue.js";
-import type { CallsDuplex, Connection } from "./connection.js";
+import type { Connection } from "./connection.js";
 import { Gathering, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
@@ -86,6 +89,7 @@ const MESSAGE_BYTES = 1024 * 1024;
 type Call = SingleCall | PackedCall;
 
 export class CallStream {
+  readonly #env: ClientEnv;
   readonly #duplex: CallsDuplex;
   readonly #connection: Connection;
   readonly #leaveLiveness: () => void;
@@ -99,13 +103,13 @@ export class CallStream {
   readonly #lastBlocks = new Map<ShardId, CallBlock>();
   /** False for a host before 0.4. It gets no call of objects, because it would ignore the fields that it does not know. */
   #takesBlocks = false;
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: TimerHandle;
   #outgoing: (SingleCall | CallBlock)[] = [];
   #outgoingBytes = 0;
   #outgoingWeight = 0;
   readonly #gathering = new Gathering();
   /** Set while the outgoing calls wait for more. */
-  #wait: NodeJS.Timeout | undefined;
+  #wait: TimerHandle | undefined;
   #isScheduled = false;
   #lastId = 0;
   #refused: Pick<Call, "reject">[] = [];
@@ -118,6 +122,7 @@ export class CallStream {
   #isEnded = false;
 
   private constructor(duplex: CallsDuplex, connection: Connection) {
+    this.#env = connection.env;
     this.#duplex = duplex;
     this.#connection = connection;
     this.#leaveLiveness = connection.liveness.add({
@@ -126,7 +131,7 @@ export class CallStream {
         if (connection.leavesSilent) this.#rejectWaiting(connection.silence());
       },
     });
-    this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
+    this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());
   }
 
   /**
@@ -134,7 +139,7 @@ export class CallStream {
    * the host is of version 0.1.
    */
   static open(connection: Connection, metadata: Metadata): Promise<CallStream> {
-    const duplex = connection.openCalls(metadata);
+    const duplex = connection.channel.openCalls(metadata);
     const stream = new CallStream(duplex, connection);
     return new Promise((resolve, reject) => {
       const end = (reason: OpError): void => {
@@ -189,6 +194,7 @@ export class CallStream {
     else if (signal?.aborted === true) call.reject(new OpError("DL_ERR_ABORTED"));
     else {
       if (signal !== undefined) call.cancelWith(signal);
+      call.askedMs = this.#env.now();
       this.#queue.add(call);
     }
   }
@@ -231,11 +237,11 @@ export class CallStream {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => {
+    this.#env.timers.soon(() => {
       this.#isScheduled = false;
       const waitMs = this.#waitMs();
       if (waitMs === 0) this.#flush();
-      else if (this.#outgoing.length > 0) this.#wait ??= setTimeout(() => this.#flush(), waitMs);
+      else if (this.#outgoing.length > 0) this.#wait ??= this.#env.timers.after(waitMs, () => this.#flush());
       if (this.#refused.length === 0) return;
       // Shared, because creating an error costs more than a whole call.
       const error = this.#backlogError();
@@ -255,10 +261,10 @@ export class CallStream {
   }
 
   #flush(): void {
-    clearTimeout(this.#wait);
+    this.#wait?.cancel();
     this.#wait = undefined;
     if (this.#outgoing.length === 0 || this.#isEnded) return;
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     const firstId = this.#lastId - this.#outgoing.length + 1;
     const calls = this.#outgoing.map((sent, i) =>
       sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleToWire(sent, firstId + i, nowMs),
@@ -271,7 +277,7 @@ export class CallStream {
 
   #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks }: CallsReplySent): void {
     if (takesBlocks === true) this.#takesBlocks = true;
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     this.#usedMs = nowMs;
     this.#owesReply = false;
     this.#owingTicks = 0;
@@ -342,10 +348,10 @@ export class CallStream {
   }
 
   #end(reason: OpError): void {
-    clearInterval(this.#timer);
+    this.#timer.cancel();
     this.#leaveLiveness();
     this.#isEnded = true;
-    clearTimeout(this.#wait);
+    this.#wait?.cancel();
     const unknown = errorWithOutcome(reason, "unknown");
     for (const sent of this.#open.values()) for (const call of callsOf(sent)) call.reject(unknown);
     this.#open.clear();
@@ -360,7 +366,7 @@ export class CallStream {
     // V8 links each outgrown table of a Map to the next one. Once a table is in the old generation, that chain keeps
     // answered calls alive until a full garbage collection. A new Map ends the chain.
     this.#open = new Map(this.#open);
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     let hanging = 0;
     const check = (call: Call | undefined): void => {
       if (call === undefined) return;

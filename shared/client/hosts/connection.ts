@@ -1,10 +1,8 @@
 /** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
-import type { Metadata } from "@grpc/grpc-js";
-import { acceptsConnection } from "../../access/accepts-connection.js";
-import { type Access, GrpcClient, type OwnHost } from "../../access/index.js";
+import { type Access, clientEnvOf, type HostChannel, openChannel } from "../../access/index.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { detailOf, isOpError, OpError } from "../../errors.js";
-import { parseHostPort } from "../../input/host-port.js";
-import { CALLS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
+import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
 
 /** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
@@ -18,31 +16,28 @@ export class SilentHostError extends OpError {
   }
 }
 
-/** The client's end of a call stream. */
-export type CallsDuplex = ReturnType<OwnHost["openCalls"]>;
-
 export class Connection {
   readonly address: string;
-  readonly client: GrpcClient;
+  readonly env: ClientEnv;
+  readonly channel: HostChannel;
   readonly liveness: Liveness;
   /** The caller has other hosts, so it does not wait for a silent one. */
   readonly leavesSilent: boolean;
-  readonly #ownHost: OwnHost | undefined;
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
 
   /** Connects at the first call. Give `onSilent` if calls can go to other hosts. */
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
-    this.client = new GrpcClient(address, access);
-    this.liveness = new Liveness(
-      () => this.#ping(),
-      this.client.watchLine(),
+    this.env = clientEnvOf(access);
+    this.channel = openChannel(address, access);
+    this.liveness = new Liveness(this.env, {
+      ping: () => this.#ping(),
+      hasMoved: this.channel.watchTraffic(),
       onSilent,
-      onSilent && (() => this.#acceptsConnection()),
-    );
+      acceptsConnection: onSilent && (() => this.channel.probe(CONNECT_MS)),
+    });
     this.leavesSilent = onSilent !== undefined;
-    this.#ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   }
 
   get isClosed(): boolean {
@@ -50,7 +45,7 @@ export class Connection {
   }
 
   get isConnected(): boolean {
-    return this.client.isConnected;
+    return this.channel.isConnected;
   }
 
   /** The error for calls while the host is silent. They share it, because an error costs more than a whole call. */
@@ -64,17 +59,12 @@ export class Connection {
   async ready(timeoutMs: number): Promise<void> {
     if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     if (this.isConnected) return;
-    const problem = await this.awaiting(connectionProblem(this.client, Math.min(timeoutMs, CONNECT_MS)));
+    const problem = await this.awaiting(this.channel.connect(Math.min(timeoutMs, CONNECT_MS)));
     if (problem === undefined) return;
     // The call was not sent, so even a write can safely go to another host.
     const why = problem.code === "DL_ERR_UNREACHABLE" ? detailOf(problem) : problem.message;
     const what = problem.code === "DL_ERR_TIMEOUT" || why === "" ? this.address : `${this.address}: ${why}`;
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
-  }
-
-  openCalls(metadata: Metadata): CallsDuplex {
-    if (this.#ownHost !== undefined) return this.#ownHost.openCalls(metadata);
-    return this.client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata);
   }
 
   /** Checks that the host is heard until `answer` settles. */
@@ -86,21 +76,14 @@ export class Connection {
     if (this.isClosed) return;
     this.#closed.abort();
     // An orderly end waits for the host.
-    if (this.liveness.isSilent()) this.client.destroy();
-    else this.client.close();
-  }
-
-  async #acceptsConnection(): Promise<boolean> {
-    const target = parseHostPort(this.address);
-    // The connection to a Unix socket ends with its process.
-    if (target === undefined || !this.isConnected) return this.isConnected;
-    return await acceptsConnection(target, CONNECT_MS);
+    if (this.liveness.isSilent()) this.channel.destroy();
+    else this.channel.close();
   }
 
   /** A refusal is an answer, too. */
   async #ping(): Promise<boolean> {
     try {
-      await callUnary(this.client, NODE_HOST_SERVICE.ping, {}, { timeoutMs: PING_MS, signal: this.#closed.signal });
+      await this.channel.call(NODE_HOST_SERVICE.ping, {}, { timeoutMs: PING_MS, signal: this.#closed.signal });
       return true;
     } catch (error) {
       return isOpError(error) && error.code !== "DL_ERR_TIMEOUT" && error.code !== "DL_ERR_UNREACHABLE";

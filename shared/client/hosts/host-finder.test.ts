@@ -1,4 +1,5 @@
 /** Which deployment a client talks to. */
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { NodeHost } from "../../../nodehost/index.js";
@@ -7,6 +8,7 @@ import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 import { HostFinder } from "./host-finder.js";
@@ -20,6 +22,7 @@ function finderOf(world: World, seeds = Object.keys(world)) {
   const warnings: string[] = [];
   const told: string[] = [];
   const finder = new HostFinder(seeds, {
+    env: REAL_CLIENT_ENV,
     ask: async (address) => {
       const answer = world[address] ?? "down";
       if (answer === "down") throw new OpError("DL_ERR_UNREACHABLE", address);

@@ -7,7 +7,8 @@
  * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
  */
 
-import { sleep } from "../../env/plain-env.js";
+import { pause } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-order.js";
 
@@ -17,6 +18,7 @@ const SILENT_SEED_MS = 1_000;
 const GROUP_HOSTS = 16;
 
 export interface HostFinderOptions {
+  readonly env: ClientEnv;
   /** Resolves to the deployment of a host, 0 if it names none. Rejects if the host does not answer. */
   ask(address: string): Promise<number>;
   /** The addresses in the registry. */
@@ -59,7 +61,10 @@ export class HostFinder {
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;
-    const others = shuffled(this.#options.known().filter((address) => !seeds.includes(address)));
+    const others = shuffled(
+      this.#options.known().filter((address) => !seeds.includes(address)),
+      this.#options.env.random,
+    );
     if (this.#deploymentId === 0 && seeds.length === 1 && others.length === 0) return yield* seeds;
     const ofSeeds = this.#survey(seeds);
     if (this.#deploymentId === 0) await this.#choose(ofSeeds);
@@ -85,7 +90,7 @@ export class HostFinder {
     await survey.until(() => answers.size > 0);
     const done = new AbortController();
     const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
-    await Promise.race([survey.until(isDecided), sleep(SILENT_SEED_MS, done.signal)]);
+    await Promise.race([survey.until(isDecided), pause(this.#options.env.timers, SILENT_SEED_MS, done.signal)]);
     done.abort();
     const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
     if (named.length === 0) return;
@@ -102,7 +107,8 @@ export class HostFinder {
   }
 
   #survey(addresses: readonly string[]): Survey {
-    return new Survey(addresses, async (address) => {
+    // The first to answer is followed, so the random order spreads the applications over the hosts.
+    return new Survey(shuffled(addresses, this.#options.env.random), async (address) => {
       try {
         const deploymentId = await this.#options.ask(address);
         this.#warnOfStranger(address, deploymentId);
@@ -138,8 +144,7 @@ class Survey {
   /** `ask` resolves to undefined if the host does not answer. */
   constructor(addresses: readonly string[], ask: (address: string) => Promise<number | undefined>) {
     this.#open = addresses.length;
-    // The first to answer is followed, so the random order spreads the applications over the hosts.
-    for (const address of shuffled(addresses)) {
+    for (const address of addresses) {
       void ask(address).then((deploymentId) => {
         if (deploymentId !== undefined) this.answers.set(address, deploymentId);
         this.#open -= 1;

@@ -10,15 +10,7 @@ import { LIMITS } from "../../limits.js";
 import { isPackable } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
-import {
-  type AnswerSent,
-  bytesOf,
-  callStream,
-  callUnary,
-  errorWithOutcome,
-  type Method,
-  NODE_HOST_SERVICE,
-} from "../../wire/index.js";
+import { type AnswerSent, bytesOf, errorWithOutcome, type Method, NODE_HOST_SERVICE } from "../../wire/index.js";
 import { BacklogError, CallStream, OldHostError } from "./call-stream.js";
 import { CONNECT_MS, type Connection } from "./connection.js";
 import { LargeCalls } from "./large-calls.js";
@@ -36,8 +28,6 @@ import {
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
 export const GRACE_MS = 250;
-/** Longer timers would fire at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 /** How often an attempt that is past its limit asks whether data still moves. */
 const LOOK_MS = 50;
 /**
@@ -115,14 +105,14 @@ export class HostLink {
   }
 
   async #askLarge(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
-    const endMs = Math.max(limit.endMs ?? 0, performance.now() + limit.timeoutMs);
+    const endMs = Math.max(limit.endMs ?? 0, this.connection.env.now() + limit.timeoutMs);
     let leave = (): void => {};
     const turn = new Promise<void>((resolve) => {
       leave = this.#large.enter(shardId, bytesOf(question), resolve);
     });
     try {
       await this.#within(limit, turn, () => this.connection.silence() ?? new BacklogError());
-      const timeoutMs = Math.min(limit.timeoutMs, Math.ceil(endMs - performance.now()));
+      const timeoutMs = Math.min(limit.timeoutMs, Math.ceil(endMs - this.connection.env.now()));
       // With so little time left, sending would only turn a refusal into an unknown outcome.
       if (timeoutMs < GRACE_MS && timeoutMs < limit.timeoutMs / 2) throw new BacklogError();
       return await this.#askUnary(question, { ...limit, timeoutMs });
@@ -148,7 +138,7 @@ export class HostLink {
     const { connection } = this;
     await connection.ready(limit.timeoutMs);
     const metadata = this.#metadata.clone();
-    const send = (given: CallLimit) => callUnary(connection.client, method, request, { ...given, metadata });
+    const send = (given: CallLimit) => connection.channel.call(method, request, { ...given, metadata });
     const isRead = method.path === NODE_HOST_SERVICE.read.path;
     const answer = limit.endMs === undefined ? send(limit) : this.#whileMoving(limit, send, isRead);
     const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
@@ -169,7 +159,10 @@ export class HostLink {
     signal?.addEventListener("abort", abort);
     const clear = this.#atLimit(limit, abort, isQuery);
     try {
-      return await send({ timeoutMs: Math.max(limit.timeoutMs, endMs - performance.now()), signal: late.signal });
+      return await send({
+        timeoutMs: Math.max(limit.timeoutMs, endMs - this.connection.env.now()),
+        signal: late.signal,
+      });
     } catch (error) {
       throw late.signal.aborted && signal?.aborted !== true ? new OpError("DL_ERR_TIMEOUT") : error;
     } finally {
@@ -180,15 +173,15 @@ export class HostLink {
 
   /** Calls `onLate` when the limit has passed (see `CallLimit.endMs`). Returns the function that prevents it. */
   #atLimit({ timeoutMs, endMs = 0 }: CallLimit, onLate: () => void, isQuery = false): () => void {
-    const { liveness } = this.connection;
-    const sinceMs = performance.now();
+    const { liveness, env } = this.connection;
+    const sinceMs = this.connection.env.now();
     const look = (): void => {
-      const isMoving = performance.now() < endMs && liveness.isMoving(timeoutMs);
-      if (isMoving || (isQuery && liveness.mayBeRunning(sinceMs, endMs))) timer = setTimeout(look, LOOK_MS);
+      const isMoving = this.connection.env.now() < endMs && liveness.isMoving(timeoutMs);
+      if (isMoving || (isQuery && liveness.mayBeRunning(sinceMs, endMs))) timer = env.timers.after(LOOK_MS, look);
       else onLate();
     };
-    let timer = setTimeout(look, Math.min(timeoutMs, TIMER_MS_MAX));
-    return () => clearTimeout(timer);
+    let timer = env.timers.after(timeoutMs, look);
+    return () => timer.cancel();
   }
 
   /** Calls a method with many replies. Ends when `signal` aborts; leaving the loop cancels the call. */
@@ -199,7 +192,7 @@ export class HostLink {
   ): AsyncGenerator<Reply> {
     await this.connection.ready(DEFAULT_TIMEOUT_MS);
     const options = { metadata: this.#metadata.clone(), ...(signal === undefined ? {} : { signal }) };
-    yield* callStream(this.connection.client, method, request, options);
+    yield* this.connection.channel.stream(method, request, options);
   }
 
   /**
@@ -257,9 +250,9 @@ export class HostLink {
   async ping(options?: ClientCallOptions): Promise<number> {
     const limit = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
     await this.connection.ready(limit.timeoutMs);
-    const startMs = performance.now();
+    const startMs = this.connection.env.now();
     await this.call(NODE_HOST_SERVICE.ping, {}, limit);
-    return performance.now() - startMs;
+    return this.connection.env.now() - startMs;
   }
 
   /** Closes the connection. Open calls end with outcome `unknown`. */

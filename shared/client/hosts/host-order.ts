@@ -4,6 +4,8 @@
  * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
  * call.
  */
+import type { Random } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
 
@@ -38,13 +40,19 @@ export class HostOrder {
   readonly #avoidedUntilMs = new Map<string, number>();
   /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */
   readonly #late = new Map<ShardId, Map<string, number>>();
+  readonly #env: ClientEnv;
+
+  constructor(env: ClientEnv) {
+    this.#env = env;
+  }
 
   /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
   of<H extends Host>(hosts: readonly H[], from: ReadFrom, shardId: ShardId = 0): readonly H[] {
-    const wanted = from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts) : hosts;
+    const wanted =
+      from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts, this.#env.random) : hosts;
     const late = this.#late.get(shardId);
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
     // A host that is gone for good would otherwise make every later call sort its hosts.
     for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
@@ -54,7 +62,7 @@ export class HostOrder {
 
   /** True if the host was recently unreachable. */
   isAvoided(address: string): boolean {
-    return (this.#avoidedUntilMs.get(address) ?? 0) > performance.now();
+    return (this.#avoidedUntilMs.get(address) ?? 0) > this.#env.now();
   }
 
   onAnswer(address: string, shardId: ShardId = 0): void {
@@ -64,11 +72,11 @@ export class HostOrder {
 
   onTimeout(address: string, shardId: ShardId): void {
     const late = this.#late.get(shardId) ?? new Map<string, number>();
-    this.#late.set(shardId, late.set(address, performance.now() + LATE_MS));
+    this.#late.set(shardId, late.set(address, this.#env.now() + LATE_MS));
   }
 
   onUnreachable(address: string): void {
-    this.#avoidedUntilMs.set(address, performance.now() + AVOID_MS);
+    this.#avoidedUntilMs.set(address, this.#env.now() + AVOID_MS);
   }
 
   #forgetTimeout(address: string, shardId: ShardId): void {
@@ -80,15 +88,15 @@ export class HostOrder {
   #byDistance<H extends Host>(hosts: readonly H[]): H[] {
     for (const host of hosts) this.#refresh(host);
     const far = ({ address }: Host): number => this.#distances.get(address)?.roundTripMs ?? Number.MAX_VALUE;
-    return shuffled(hosts).sort((a, b) => far(a) - far(b));
+    return shuffled(hosts, this.#env.random).sort((a, b) => far(a) - far(b));
   }
 
   #refresh(host: Host): void {
     const { address } = host;
     const known = this.#distances.get(address);
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     if (known !== undefined && nowMs < known.dueMs) return;
-    const dueMs = nowMs + REFRESH_MS * (0.75 + Math.random() / 2);
+    const dueMs = nowMs + REFRESH_MS * (0.75 + this.#env.random.next() / 2);
     const oldMs = known?.roundTripMs;
     this.#distances.set(address, { roundTripMs: oldMs, dueMs });
     host.ping({ timeoutMs: PING_TIMEOUT_MS }).then(
@@ -102,10 +110,10 @@ export class HostOrder {
 }
 
 /** Returns a shuffled copy. */
-export function shuffled<T>(items: readonly T[]): T[] {
+export function shuffled<T>(items: readonly T[], random: Random): T[] {
   const result: T[] = [];
   for (const item of items) {
-    const at = Math.floor(Math.random() * (result.length + 1));
+    const at = random.int(result.length + 1);
     result.push(result[at] ?? item);
     result[at] = item;
   }

@@ -8,7 +8,8 @@
  *
  * Invariant: a pause of this process makes no host silent. That is why ticks are counted, and not time.
  */
-import { performance } from "node:perf_hooks";
+import type { TimerHandle } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { LIMITS } from "../../limits.js";
 
 const TICK_MS = 250;
@@ -32,7 +33,15 @@ export interface Dependant {
   onSilent(): void;
 }
 
+interface Probes {
+  readonly ping: () => Promise<boolean>;
+  readonly hasMoved: () => boolean;
+  readonly onSilent?: (() => void) | undefined;
+  readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
+}
+
 export class Liveness {
+  readonly #env: ClientEnv;
   readonly #ping: () => Promise<boolean>;
   readonly #hasMoved: () => boolean;
   readonly #onSilent: (() => void) | undefined;
@@ -40,7 +49,7 @@ export class Liveness {
   readonly #dependants = new Set<Dependant>();
   /** Callers of `check` that wait for its result. */
   readonly #checks = new Set<() => void>();
-  #timer: NodeJS.Timeout | undefined;
+  #timer: TimerHandle | undefined;
   #quietTicks = 0;
   /** Ticks since the beginning of the last one in which data has moved. */
   #stillTicks = Number.POSITIVE_INFINITY;
@@ -60,12 +69,8 @@ export class Liveness {
    * `ping` resolves to true if the host has answered. `hasMoved` is of `GrpcClient.watchLine`. Neither `ping` nor
    * `acceptsConnection` rejects.
    */
-  constructor(
-    ping: () => Promise<boolean>,
-    hasMoved: () => boolean,
-    onSilent?: () => void,
-    acceptsConnection?: () => Promise<boolean>,
-  ) {
+  constructor(env: ClientEnv, { ping, hasMoved, onSilent, acceptsConnection }: Probes) {
+    this.#env = env;
     this.#acceptsConnection = acceptsConnection;
     this.#ping = ping;
     this.#hasMoved = hasMoved;
@@ -76,7 +81,7 @@ export class Liveness {
    * True until the host is heard again. Only this call pings a silent host, so a host that nobody needs costs nothing.
    */
   isSilent(): boolean {
-    if (this.#isSilent && performance.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
+    if (this.#isSilent && this.#env.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
     return this.#isSilent;
   }
 
@@ -87,7 +92,7 @@ export class Liveness {
 
   /** True if an attempt that began at `sinceMs` must not be given up yet. Its whole call ends at `endMs`. */
   mayBeRunning(sinceMs: number, endMs: number): boolean {
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     if (this.#timer === undefined || nowMs >= Math.min(sinceMs + KEEP_MAX_MS, endMs - LAST_CHANCE_MS)) return false;
     if (nowMs - this.#tickedMs > PAUSE_MS) return true;
     return sinceMs <= this.#blockedSinceMs && nowMs - this.#blockedMs < RECOVERY_MS;
@@ -113,11 +118,11 @@ export class Liveness {
     if (this.isSilent()) return Promise.resolve();
     return new Promise((resolve) => {
       const done = (): void => {
-        clearTimeout(timer);
+        timer.cancel();
         this.#checks.delete(done);
         resolve();
       };
-      const timer = setTimeout(done, Math.min(timeoutMs, 2 * SILENT_TICKS * TICK_MS));
+      const timer = this.#env.timers.after(Math.min(timeoutMs, 2 * SILENT_TICKS * TICK_MS), done);
       this.#checks.add(done);
       this.#quietTicks = Math.max(this.#quietTicks, PING_TICKS);
       this.#startTicks();
@@ -130,12 +135,12 @@ export class Liveness {
     // What has moved while nobody looked says nothing about the present.
     this.#hasMoved();
     this.#stillTicks = Number.POSITIVE_INFINITY;
-    this.#tickedMs = performance.now();
-    this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
+    this.#tickedMs = this.#env.now();
+    this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());
   }
 
   #tick(): void {
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     const hasPaused = nowMs - this.#tickedMs > PAUSE_MS;
     if (hasPaused) this.#blockedSinceMs = nowMs;
     if (hasPaused || this.#isBlocked) this.#blockedMs = nowMs;
@@ -148,7 +153,7 @@ export class Liveness {
     if (!this.#isAwaited()) {
       this.#quietTicks = 0;
       if (this.#dependants.size > 0) return;
-      clearInterval(this.#timer);
+      this.#timer?.cancel();
       this.#timer = undefined;
       return;
     }
@@ -179,7 +184,7 @@ export class Liveness {
   #startPing(): void {
     if (this.#isPinging) return;
     this.#isPinging = true;
-    this.#pingedMs = performance.now();
+    this.#pingedMs = this.#env.now();
     void this.#ping().then((isAnswered) => {
       this.#isPinging = false;
       if (isAnswered) this.onHeard();

@@ -1,5 +1,4 @@
 /** The calls of a call stream until they are answered: single ones, and blocks of calls of objects. */
-import { performance } from "node:perf_hooks";
 import { defined } from "../../assert.js";
 import { OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
@@ -18,7 +17,7 @@ export interface CallLimit {
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
   /**
-   * For one attempt of several: the deadline of the whole call, as `performance.now()` gives it. While data moves on the
+   * For one attempt of several: the deadline of the whole call, on the client's clock. While data moves on the
    * line, the attempt may last until then, because another one would have to move the same bytes again.
    */
   readonly endMs?: number | undefined;
@@ -62,7 +61,8 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   readonly settler: Settler<Result>;
   bytes = 0;
   weight = 1;
-  readonly askedMs = performance.now();
+  /** Set when the call joins the queue. */
+  askedMs = Number.NaN;
   /** When it left; set only for a single call. */
   sentMs = 0;
   timeoutMs: number;

@@ -8,6 +8,7 @@
  * Invariants: `confirmed` never includes a number that may be sent again. A command gets another id only if no attempt
  * with the first one can have run: the shard may have dropped that answer, and would run the command a second time.
  */
+import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { timeOfRefusal } from "../../objects/deadline.js";
@@ -102,7 +103,7 @@ class Command<T> implements Settler<T> {
 }
 
 export class CallIds {
-  readonly #client = crypto.randomUUID();
+  readonly #client: string;
   readonly #time: () => number;
   readonly now: () => number;
   readonly #told = new Map<ShardId, Told>();
@@ -111,8 +112,9 @@ export class CallIds {
   #newest: OpenId | undefined;
   #last = 0;
 
-  /** `time` is that of the hosts in milliseconds since 1970, and `now` a monotonic clock. */
-  constructor(time: () => number, now: () => number = () => performance.now()) {
+  /** `time` is that of the hosts in milliseconds since 1970, and `now` a monotonic clock. `client` must be unique. */
+  constructor(time: () => number, now: () => number = REAL_CLIENT_ENV.now, client: string = crypto.randomUUID()) {
+    this.#client = client;
     this.#time = time;
     this.now = now;
   }

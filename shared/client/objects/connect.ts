@@ -3,7 +3,7 @@
  * which shards have the objects, and which hosts have the shards.
  */
 
-import { Access, type ClientAccess, type OwnHost } from "../../access/index.js";
+import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { slotOf } from "../../codec/slots.js";
 import { createPlainEnv, sleep } from "../../env/plain-env.js";
@@ -66,14 +66,23 @@ export async function connect(
   options: ConnectOptions = {},
   ownHost?: OwnHost,
 ): Promise<FeedClient> {
-  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
+  const { tls, token } = options;
   new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
   const wrong = addresses.find((address) => !isApiAddress(address));
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  const registry = ShardRegistry.create(addresses, new Access({ tls, token }, ownHost));
+  return await connectWith(new Access({ tls, token }, ownHost), addresses, options);
+}
+
+/** Like `connect`, for addresses and options that are already validated. */
+export async function connectWith(
+  access: Access,
+  addresses: readonly string[],
+  { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls }: ConnectOptions,
+): Promise<FeedClient> {
+  const registry = ShardRegistry.create(addresses, access);
   const shards = new ShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
   // Not earlier: with a part of the registry, the map could take one of several keyspaces for the only one.
@@ -164,7 +173,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#successors = successors;
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);
-    this.#ids = new CallIds(() => registry.time());
+    const { now, random } = clientEnvOf(registry.access);
+    this.#ids = new CallIds(() => registry.time(), now, random.uuid());
   }
 
   /** Resolves when all shards are known. @internal */

@@ -1,8 +1,10 @@
 /** Tests the time that each attempt of a call gets. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { HANG_MS } from "../../../test/kit/wait.js";
+import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
@@ -11,6 +13,7 @@ import { Attempts, type Hosts, Retries } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
 
 const HOSTS: Hosts = {
+  env: REAL_CLIENT_ENV,
   isClosed: () => false,
   epoch: () => 0,
   forwarders: () => [],
@@ -20,7 +23,7 @@ const HOSTS: Hosts = {
   onAnswer() {},
   onUnreachable() {},
   forget() {},
-  retries: new Retries(),
+  retries: new Retries(REAL_CLIENT_ENV),
 };
 
 /** The time limits of the attempts of a call that fails with these errors, and then succeeds. */
@@ -130,7 +133,7 @@ test("an object that is too new is asked for once on each replica, unless one ma
 
 test("retries that are due together begin in their order, and let the event loop turn", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const retries = new Retries();
+  const retries = new Retries(REAL_CLIENT_ENV);
   for (const expected of [[128], [128, 129], [128, 256, 300]]) {
     const numbers = Array.from({ length: expected.at(-1) ?? 0 }, (_, number) => number);
     const begun: number[] = [];
@@ -148,7 +151,7 @@ test("a retry whose deadline passes behind a backlog ends at once, and only once
   let nowMs = 0;
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => nowMs);
-  const retries = new Retries();
+  const retries = new Retries(REAL_CLIENT_ENV);
   const ended: number[] = [];
   for (let count = 0; count < 1_000; count++) retries.after(50, { endMs: Infinity, begin() {} });
   retries.after(50, { endMs: 200, begin: () => ended.push(nowMs) });

@@ -6,8 +6,8 @@
  * throwing an error costs more than a whole call.
  */
 
-import { performance } from "node:perf_hooks";
 import { backoffMs } from "../../backoff.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { hasReason, isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
@@ -75,6 +75,7 @@ export interface Attempt<T> {
 
 /** The client's knowledge of hosts, which all its calls share. */
 export interface Hosts {
+  readonly env: ClientEnv;
   isClosed(): boolean;
   /** Rises when the client moves to another deployment. */
   epoch(): number;
@@ -103,24 +104,29 @@ export class Retries {
   /** A turn is scheduled unless this is empty. */
   #due: Retry[] = [];
   #sweptMs = 0;
+  readonly #env: ClientEnv;
+
+  constructor(env: ClientEnv) {
+    this.#env = env;
+  }
 
   after(pauseMs: number, retry: Retry): void {
-    setTimeout(this.#enqueue, pauseMs, retry);
+    this.#env.timers.after(pauseMs, () => this.#enqueue(retry));
   }
 
   readonly #enqueue = (retry: Retry): void => {
-    if (this.#due.push(retry) === 1) setImmediate(this.#run);
+    if (this.#due.push(retry) === 1) this.#env.timers.soon(this.#run);
   };
 
   readonly #run = (): void => {
-    const nowMs = performance.now();
+    const nowMs = this.#env.now();
     if (nowMs - this.#sweptMs >= SWEEP_MS) {
       this.#sweptMs = nowMs;
       for (const { endMs, begin } of this.#due) if (endMs <= nowMs) begin();
       this.#due = this.#due.filter(({ endMs }) => endMs > nowMs);
     }
     for (const { begin } of this.#due.splice(0, TURN_RETRIES)) begin();
-    if (this.#due.length > 0) setImmediate(this.#run);
+    if (this.#due.length > 0) this.#env.timers.soon(this.#run);
   };
 }
 
@@ -185,7 +191,7 @@ export class Attempts<T> implements Settler<T> {
   /** Like `run`, without a promise. */
   start(timeoutMs: number, caller: Settler<T>): void {
     this.#caller = caller;
-    this.#endMs = performance.now() + timeoutMs;
+    this.#endMs = this.#hosts.env.now() + timeoutMs;
     this.#beginRound(timeoutMs);
   }
 
@@ -352,7 +358,7 @@ export class Attempts<T> implements Settler<T> {
 
   #pause(): void {
     const pauseMs = this.#isBusy
-      ? backoffMs(BUSY_PAUSE_MS, BUSY_PAUSE_MAX_MS, this.#busyRounds) * (1 + Math.random())
+      ? backoffMs(BUSY_PAUSE_MS, BUSY_PAUSE_MAX_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
       : backoffMs(PAUSE_MS, PAUSE_MAX_MS, this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
@@ -380,7 +386,7 @@ export class Attempts<T> implements Settler<T> {
   }
 
   #leftMs(): number {
-    return this.#endMs - performance.now();
+    return this.#endMs - this.#hosts.env.now();
   }
 }
 

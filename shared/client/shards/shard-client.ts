@@ -8,8 +8,9 @@
  */
 
 import { Metadata } from "@grpc/grpc-js";
-import { Access, type ClientAccess } from "../../access/index.js";
+import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import type { OpError } from "../../errors.js";
 import { type BytesInput, inputBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
@@ -80,27 +81,10 @@ export class ShardClient {
   /** Sent with every call. It names the deployment, so that no other one takes the call. */
   readonly #metadata = new Metadata();
   readonly #unfollow: (() => void) | undefined;
-  #order = new HostOrder();
+  #order: HostOrder;
   #epoch = 0;
   readonly #check = new OptionCheck("ShardClient");
-  readonly #hosts: Hosts = {
-    isClosed: () => this.#isClosed,
-    epoch: () => this.#epoch,
-    of: (shardId, from) => this.#hostsOf(shardId, from),
-    forwarders: (hosts) => this.#forwarders(hosts),
-    silenceOf: (host) => host.connection.silence(),
-    onAnswer: (shardId, address, from) => {
-      this.#order.onAnswer(address, shardId);
-      if (from === "leader") this.#stayWith(shardId, address);
-    },
-    onUnreachable: (address) => {
-      this.#order.onUnreachable(address);
-      if (isRegistry(this.#route)) this.#route.hurry?.();
-    },
-    onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
-    forget: (shardId) => this.#addresses.delete(shardId),
-    retries: new Retries(),
-  };
+  readonly #hosts: Hosts;
   readonly #objectShards: ObjectShards = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
@@ -122,6 +106,8 @@ export class ShardClient {
     this.#route = route;
     const known = access ?? (isRegistry(route) ? route.access : {});
     this.#access = Access.of(known);
+    this.#hosts = this.#createHosts(clientEnvOf(this.#access));
+    this.#order = new HostOrder(this.#hosts.env);
     // A registry of an older copy of this package knows no deployments.
     this.#unfollow = isRegistry(route)
       ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
@@ -231,7 +217,7 @@ export class ShardClient {
         firstMs: SAFE_ATTEMPT_MS,
       });
     };
-    return watchShard({ open, again: isReadAgain }, options?.signal);
+    return watchShard({ env: this.#hosts.env, open, again: isReadAgain }, options?.signal);
   }
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
@@ -271,7 +257,7 @@ export class ShardClient {
    */
   async connectDuring(starting: Promise<ShardRegistry>, seeds: readonly string[]): Promise<void> {
     const early = seeds.map((address) => this.host(address));
-    for (const { connection } of early) connection.client.getChannel().getConnectivityState(true);
+    for (const { connection } of early) connection.channel.preconnect();
     const { hosts } = await starting.catch((error: unknown) => {
       this.close();
       throw error;
@@ -296,6 +282,28 @@ export class ShardClient {
     this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
   }
 
+  #createHosts(env: ClientEnv): Hosts {
+    return {
+      env,
+      isClosed: () => this.#isClosed,
+      epoch: () => this.#epoch,
+      of: (shardId, from) => this.#hostsOf(shardId, from),
+      forwarders: (hosts) => this.#forwarders(hosts),
+      silenceOf: (host) => host.connection.silence(),
+      onAnswer: (shardId, address, from) => {
+        this.#order.onAnswer(address, shardId);
+        if (from === "leader") this.#stayWith(shardId, address);
+      },
+      onUnreachable: (address) => {
+        this.#order.onUnreachable(address);
+        if (isRegistry(this.#route)) this.#route.hurry?.();
+      },
+      onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
+      forget: (shardId) => this.#addresses.delete(shardId),
+      retries: new Retries(env),
+    };
+  }
+
   #disconnect(): void {
     for (const client of this.#clients.values()) client.close();
     this.#clients.clear();
@@ -310,7 +318,7 @@ export class ShardClient {
       return;
     }
     this.#epoch += 1;
-    this.#order = new HostOrder();
+    this.#order = new HostOrder(this.#hosts.env);
     this.#disconnect();
   }
 

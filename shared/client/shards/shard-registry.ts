@@ -5,9 +5,10 @@
  *
  * Invariant: all that it holds is of one deployment, which HostFinder chooses.
  */
-import { Access, type ClientAccess } from "../../access/index.js";
+import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
-import { sleep } from "../../env/plain-env.js";
+import { pause } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
@@ -46,6 +47,7 @@ type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
 export class ShardRegistry {
   /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
   readonly access: Access;
+  readonly #env: ClientEnv;
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
   #followed: Connection | undefined;
@@ -56,13 +58,16 @@ export class ShardRegistry {
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
   /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
-  #timeOffsetMs = Date.now() - performance.now();
+  #timeOffsetMs: number;
   #lastError: OpError;
   readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);
+    this.#env = clientEnvOf(this.access);
+    this.#timeOffsetMs = this.#env.wallClockMs() - this.#env.now();
     this.#finder = new HostFinder(addresses, {
+      env: this.#env,
       ask: (address) => this.#ask(address),
       known: () => [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []),
       onError: (error) => {
@@ -104,7 +109,7 @@ export class ShardRegistry {
     this.#check.names(options);
     const isOpen = new Promise<void>((resolve, reject) => void this.#follow(resolve, reject));
     try {
-      await within(isOpen, options);
+      await within(this.#env, isOpen, options);
     } catch (error) {
       this.close();
       throw isOpError(error) && error.code === "DL_ERR_TIMEOUT" ? this.#lastError : error;
@@ -165,7 +170,7 @@ export class ShardRegistry {
       throw new OpError("DL_ERR_CLOSED", "the registry is closed", { outcome: "rejected" });
     };
     try {
-      return await within(find(), options);
+      return await within(this.#env, find(), options);
     } catch (error) {
       if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
       throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(filter)}`);
@@ -176,7 +181,7 @@ export class ShardRegistry {
 
   /** The time of the hosts in milliseconds since 1970, whatever the clock of this machine shows. @internal */
   time(): number {
-    return Math.round(performance.now() + this.#timeOffsetMs);
+    return Math.round(this.#env.now() + this.#timeOffsetMs);
   }
 
   /** Rises with each change of a host or shard. @internal */
@@ -257,7 +262,10 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#hurry = new AbortController();
       if (signal.aborted) return;
-      await Promise.all([sleep(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), sleep(pauseMs, this.#hurry.signal)]);
+      await Promise.all([
+        pause(this.#env.timers, Math.min(pauseMs, HURRIED_PAUSE_MS), signal),
+        pause(this.#env.timers, pauseMs, this.#hurry.signal),
+      ]);
     }
   }
 
@@ -286,7 +294,7 @@ export class ShardRegistry {
         this.#table.apply(change);
         if (change.timeMs) {
           // The message that waited least tells the time best. In a frozen process one can wait for hours.
-          state.offsetMs = Math.max(state.offsetMs, change.timeMs - performance.now());
+          state.offsetMs = Math.max(state.offsetMs, change.timeMs - this.#env.now());
           this.#timeOffsetMs = state.offsetMs;
         }
         if (!state.isComplete) {
@@ -313,10 +321,14 @@ export class ShardRegistry {
 }
 
 /** Rejects with DL_ERR_TIMEOUT or DL_ERR_ABORTED if `promise` is not settled in time. */
-async function within<T>(promise: Promise<T>, options: ClientCallOptions | undefined): Promise<T> {
+async function within<T>(env: ClientEnv, promise: Promise<T>, options: ClientCallOptions | undefined): Promise<T> {
   const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
   const done = new AbortController();
-  const late = sleep(timeoutMs, AbortSignal.any([done.signal, ...(signal === undefined ? [] : [signal])])).then(() => {
+  const late = pause(
+    env.timers,
+    timeoutMs,
+    AbortSignal.any([done.signal, ...(signal === undefined ? [] : [signal])]),
+  ).then(() => {
     throw signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms`);
   });
   try {

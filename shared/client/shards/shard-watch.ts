@@ -5,7 +5,8 @@
  * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
  */
 
-import { sleep } from "../../env/plain-env.js";
+import { pause } from "../../env/env.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -20,6 +21,7 @@ export interface OpenWatch {
 }
 
 export interface WatchCalls {
+  readonly env: ClientEnv;
   /** Tries one host after the other until one answers. */
   open(after: Index): Promise<OpenWatch>;
   /** True if another replica may serve the watch. */
@@ -34,7 +36,7 @@ const PAUSE_MS = 20;
  */
 const OUTAGE_MS = 20_000;
 
-export async function* watchShard({ open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
+export async function* watchShard({ env, open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
   const isLeft = (): boolean => signal?.aborted === true;
   let last: Value | undefined;
   let outageEndMs = 0;
@@ -52,12 +54,12 @@ export async function* watchShard({ open, again }: WatchCalls, signal?: AbortSig
       if (isLeft()) return;
       if (!isOpError(error) || !again(error) || (error.code === "DL_ERR_CLOSED" && watch === undefined)) throw error;
       // `open` has already tried all hosts.
-      if (watch === undefined && performance.now() >= outageEndMs) throw error;
-      if (watch !== undefined && error instanceof SilentHostError) outageEndMs = performance.now() + OUTAGE_MS;
+      if (watch === undefined && env.now() >= outageEndMs) throw error;
+      if (watch !== undefined && error instanceof SilentHostError) outageEndMs = env.now() + OUTAGE_MS;
     } finally {
       void watch?.values.return(undefined);
     }
-    await sleep(PAUSE_MS, signal);
+    await pause(env.timers, PAUSE_MS, signal);
   }
 }
 

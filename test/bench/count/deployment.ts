@@ -2,8 +2,8 @@
  * Three hosts and a client in one process, on simulated time. Everything between a handle and the log's frames is the
  * product's code. Sockets and the disk only take a fixed time, so that the same calls always cause the same work.
  */
-import { Duplex } from "node:stream";
-import { CallStreams } from "../../../nodehost/grpc/call-streams.js";
+
+import { CallStreams, type CallsDuplex } from "../../../nodehost/grpc/call-streams.js";
 import { ObjectService } from "../../../nodehost/grpc/object-calls.js";
 import type { App, NodeHost } from "../../../nodehost/index.js";
 import { envOf } from "../../../nodehost/objects/host.js";
@@ -12,13 +12,11 @@ import type { Transport } from "../../../nodehost/transport/port.js";
 import { HOLD_MS } from "../../../nodehost/transport/tcp-transport.js";
 import { Access } from "../../../shared/access/index.js";
 import { defined } from "../../../shared/assert.js";
-import { type CallsDuplex, Connection } from "../../../shared/client/hosts/connection.js";
-import { HostLink } from "../../../shared/client/hosts/host-link.js";
-import { HostClient, ShardClient } from "../../../shared/client/index.js";
+import { ShardClient } from "../../../shared/client/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import type { FileHandle } from "../../../shared/files/port.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
-import { CALLS } from "../../../shared/wire/index.js";
+import { SimApi } from "../../hosts/sim-api.js";
 import { SimCluster, type SimMachine } from "../../hosts/sim-cluster.js";
 
 const HOSTS = 3;
@@ -101,43 +99,21 @@ export class Deployment {
     };
   }
 
-  /** A client whose call streams end in the hosts. It needs the timers of `simulateGlobals`. */
+  /** A client whose call streams end in the hosts. */
   connect(): ShardClient {
-    const { machines } = this.cluster;
-    const hosts = new Map(machines.map(({ address, number }) => [address, this.#clientOf(address, number)]));
-    const shards = new ShardClient(async (shardId) => [this.cluster.machine(hostOf(shardId)).address]);
-    shards.host = (address) => defined(hosts.get(address), "a host of the deployment");
-    return shards;
-  }
-
-  #clientOf(address: string, number: number): HostClient {
-    const streams = callStreamsOf(this.cluster.host(number));
-    const access = new Access({});
-    const connection = new Connection(address, access);
-    connection.client.destroy();
-    connection.ready = async () => {};
-    connection.openCalls = (metadata): CallsDuplex => {
-      const near: Duplex = this.#socketTo(() => far, CALLS.requestSerialize, CALLS.requestDeserialize);
-      const far: Duplex = this.#socketTo(() => near, CALLS.responseSerialize, CALLS.responseDeserialize);
-      streams.serve(Object.assign(far, { metadata }));
-      return Object.assign(near, { cancel: () => void far.emit("cancelled") });
+    const { machines, env } = this.cluster;
+    const delayMs = (): number => {
+      this.#sends += 1;
+      return SOCKET_MS;
     };
-    return new HostClient(address, access, new HostLink(connection));
-  }
-
-  #socketTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
-    return new Duplex({
-      objectMode: true,
-      read() {},
-      write: (message: T, _encoding, done) => {
-        const bytes = encode(message);
-        this.cluster.env.timers.after(SOCKET_MS, () => {
-          this.#sends += 1;
-          peer().push(decode(bytes));
-        });
-        done();
-      },
-    });
+    const api = new SimApi({ env, reaches: () => true, delayMs });
+    const networkOf = (address: string) => api.networkOf({ address, env, enter: (call) => call() });
+    for (const { address, number } of machines) {
+      const streams = callStreamsOf(this.cluster.host(number));
+      networkOf(address).listen(address, { calls: (stream: CallsDuplex) => streams.serve(stream) });
+    }
+    const access = new Access({}, undefined, networkOf("client"));
+    return new ShardClient(async (shardId) => [this.cluster.machine(hostOf(shardId)).address], access);
   }
 
   /** The simulated disk keeps every block for a power loss, which would cost more than the log itself. */
@@ -195,29 +171,4 @@ function callStreamsOf(host: NodeHost): CallStreams {
     isGuarded: false,
   });
   return new CallStreams({ calls: { propose: unused, proposeBatch: unused, read: unused }, objects, env: envOf(host) });
-}
-
-/** A client has no Env. This gives it the simulated clock and timers, until the returned function is called. */
-export function simulateGlobals({ now, timers }: Env): () => void {
-  type Timer = { cancel(): void; unref(): Timer };
-  const timerOf = ({ cancel }: { cancel(): void }): Timer => {
-    const timer: Timer = { cancel, unref: () => timer };
-    return timer;
-  };
-  const clear = (timer: Timer | undefined): void => timer?.cancel();
-  const simulated = {
-    setTimeout: (call: (given: unknown) => void, ms: number, given: unknown) =>
-      timerOf(timers.after(ms, () => call(given))),
-    setInterval: (call: () => void, ms: number) => timerOf(timers.every(ms, call)),
-    setImmediate: (call: () => void) => timers.soon(call),
-    clearTimeout: clear,
-    clearInterval: clear,
-  };
-  const real = Object.fromEntries(Object.keys(simulated).map((name) => [name, Reflect.get(globalThis, name)]));
-  Object.assign(globalThis, simulated);
-  performance.now = now;
-  return () => {
-    Object.assign(globalThis, real);
-    Reflect.deleteProperty(performance, "now");
-  };
 }

@@ -9,7 +9,7 @@ import { type HandleTransport, handleOf } from "../../../shared/objects/handle.j
 import { ACCOUNTS } from "../accounts/plan.js";
 import { payloadPool } from "../load/slots.js";
 import { ConcurrentSlots } from "../ours/machine.js";
-import { type Counts, Deployment, hostOf, simulateGlobals } from "./deployment.js";
+import { type Counts, Deployment, hostOf } from "./deployment.js";
 
 export interface Workload {
   readonly id: string;
@@ -58,12 +58,7 @@ export async function prepare({ callers, payloadBytes }: Workload): Promise<Run>
     const loop = async (_: unknown, caller: number): Promise<void> => {
       while (made < last) await call(caller, made++);
     };
-    const restore = simulateGlobals(deployment.cluster.env);
-    try {
-      await deployment.cluster.world.until(Promise.all(Array.from({ length: callers }, loop)));
-    } finally {
-      restore();
-    }
+    await deployment.cluster.world.until(Promise.all(Array.from({ length: callers }, loop)));
     const after = deployment.counts;
     const each = (name: keyof Counts): number => (after[name] - before[name]) / calls;
     const [turns, messages, sends] = [each("turns"), each("messages"), each("sends")];
@@ -74,7 +69,7 @@ export async function prepare({ callers, payloadBytes }: Workload): Promise<Run>
 async function deposits(): Promise<{ deployment: Deployment; call: Call }> {
   const deployment = await Deployment.open(objectApp("accounts", [Account]), KEYSPACE_SHARDS);
   const route = new Route(deployment.connect(), TIMEOUT_MS);
-  const ids = new CallIds(deployment.cluster.env.wallClockMs);
+  const ids = new CallIds(deployment.cluster.env.wallClockMs, deployment.cluster.env.now);
   const transport: HandleTransport = {
     call: (message) => route.command(ids, 1 + (slotOf(message.key) % KEYSPACE_SHARDS), message),
     watch: () => assert.fail("nothing is watched"),

@@ -1,0 +1,36 @@
+/** The gRPC implementation of the connection port. */
+import { parseHostPort } from "../input/host-port.js";
+import { CALLS } from "../wire/calls.js";
+import { callStream, callUnary, connectionProblem } from "../wire/grpc.js";
+import { acceptsConnection } from "./accepts-connection.js";
+import type { Access } from "./client.js";
+import { GrpcClient } from "./grpc-client.js";
+import type { HostChannel } from "./port.js";
+
+/** Uses gRPC, unless `access` belongs to a simulated process. */
+export function openChannel(address: string, access: Access): HostChannel {
+  if (access.network !== undefined) return access.network.open(address);
+  const client = new GrpcClient(address, access);
+  const ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
+  return {
+    get isConnected() {
+      return client.isConnected;
+    },
+    preconnect: () => void client.getChannel().getConnectivityState(true),
+    connect: (timeoutMs) => connectionProblem(client, timeoutMs),
+    call: (method, request, options) => callUnary(client, method, request, options),
+    stream: (method, request, options) => callStream(client, method, request, options),
+    openCalls: (metadata) =>
+      ownHost?.openCalls(metadata) ??
+      client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata),
+    watchTraffic: () => client.watchLine(),
+    async probe(timeoutMs) {
+      const target = parseHostPort(address);
+      // The connection to a Unix socket closes when its process exits.
+      if (target === undefined || !client.isConnected) return client.isConnected;
+      return await acceptsConnection(target, timeoutMs);
+    },
+    close: () => client.close(),
+    destroy: () => client.destroy(),
+  };
+}
