@@ -11,12 +11,12 @@ import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { NodeHostOptions } from "../api/options.js";
+import type { ObjectHost } from "./object-host.js";
 import type { ObjectPeers } from "./run/replica-port.js";
 
 interface OwnHost {
   readonly apiAddress: string;
-  readonly options: Pick<NodeHostOptions, "mutualTls" | "master" | "factories">;
+  readonly options: Pick<ObjectHost["options"], "mutualTls" | "master" | "factories">;
 }
 
 interface Connection {

@@ -91,7 +91,9 @@ export class VirtualWorld {
         if (this.#nowMs >= stalledUntilMs) call();
         else timer = this.#add(stalledUntilMs - this.#nowMs, fire);
       };
-      let timer = this.#add(delayMs, fire);
+      // The delay counts from the clock of the process, which is ahead while the process is blocked.
+      const aheadMs = delayMs > 0 ? Math.max(0, blockedUntilMs - this.#nowMs) : 0;
+      let timer = this.#add(aheadMs + delayMs, fire);
       return {
         cancel: () => {
           timer.canceled = true;

@@ -1,5 +1,5 @@
 /**
- * `npm run sim -- [core|hosts|objects|system|system-splits|system-lasting] …`: the command line of all simulators.
+ * `npm run sim -- [core|hosts|objects|system|system-splits|system-lasting|system-load] …`: the command line of all simulators.
  * The first word chooses one; without it, `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
@@ -9,6 +9,7 @@ const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   system: () => import("../system-sim/main.js"),
   "system-splits": () => import("../system-sim/splits-main.js"),
   "system-lasting": () => import("../system-sim/lasting-main.js"),
+  "system-load": () => import("../system-sim/load-main.js"),
 };
 
 const chosen = SIMULATORS[process.argv[2] ?? ""];

@@ -365,6 +365,13 @@ export class SimSystem {
     return true;
   }
 
+  /** Charges CPU time to the code that is running on a host. For its peers, a long block is the same as a freeze. */
+  block(number: number, forMs: number): void {
+    if (forMs > this.options.rttMs) this.freeze(number, forMs);
+    this.cluster.machine(number).block(forMs);
+    this.cpuMs.set(number, (this.cpuMs.get(number) ?? 0) + forMs);
+  }
+
   /** Cuts the connection between the process of a machine and the broker, if it has one. */
   unlink(number: number, options: Parameters<SimBroker["cut"]>[1] = {}): void {
     const name = this.busNameOf(number);
