@@ -76,7 +76,7 @@ function handlersOf(host: EventTarget): UntypedServiceImplementation {
     (method) => assert.fail(method),
   );
   const calls = (stream: CallsDuplex): void => {
-    stream.on("data", (request: CallsRequestSent) => stream.write({ lastId: request.calls?.[0]?.id }));
+    stream.on("data", (request: CallsRequestSent) => stream.write({ lastId: request.calls?.[0]?.id ?? 0 }));
     stream.on("end", () => stream.end()).on("cancelled", () => host.dispatchEvent(new Event("canceled")));
   };
   return { ...methods, calls };
