@@ -124,7 +124,8 @@ test("a retired shard can be deleted once it has lost its quorum, and its childr
 test("M13, V6, V9: seeds of the whole system with splits", async () => {
   const count = volume(2, 4);
   let splits = 0;
-  for (let seed = 1; seed <= count; seed++) {
+  // Faults prevent every split in about half of the seeds.
+  for (let seed = 1; seed <= count || (splits < count && seed <= 5 * count); seed++) {
     const { problem, log, ...result } = await systemRun(seed, keyspaceOptions(seed));
     assert.equal(problem, "", `npm run sim -- system-splits --seed ${seed}\n${log.slice(-60).join("\n")}`);
     splits += result.splits;
