@@ -143,6 +143,17 @@ test("other records are not mistaken for an import that only has to release its 
   assert.deepEqual(await bank.import(records), { imported: 1, skipped: 6 });
 });
 
+test("a run that only finishes an interrupted import says so, and the next one writes", async () => {
+  const bank = new Bank();
+  await assert.rejects(bank.import(RING.records, {}, 5), KILLED);
+  await bank.import(await bank.export());
+  await bank.world.run(8_000);
+  for (const imported of [0, 6]) {
+    assert.equal((await bank.import(RING.records, { replace: true })).imported, imported);
+    assert.equal(/only released their timers/.test(bank.warnings.splice(0).join()), imported === 0);
+  }
+});
+
 test("skipped objects are named, even if a command overtakes the page and the first answer is lost", async () => {
   const bank = new Bank();
   await bank.call("1a", "deposit", [1]);

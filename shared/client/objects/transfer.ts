@@ -42,6 +42,9 @@ const WARNINGS_MAX = 20;
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 600;
 const HELD_BACK = "imported timers, alarms and expiries may be held back until you repeat the import and it finishes";
+const ONLY_RELEASED =
+  "an interrupted run of this import had written all its objects, so this run skipped them and only released their timers. " +
+  "That import is now complete. Run it again only if you want to write the objects a second time";
 
 type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
 
@@ -326,7 +329,9 @@ class Pass {
     if (!this.#parts.writes || this.#hold?.isSupported !== true) return;
     const isOwn = (object: ObjectName): boolean =>
       this.#objects.has(nameOf(object)) && !this.#corrected.has(nameOf(object));
+    const wasWritten = this.#hold.isWritten;
     const others = await this.#hold.release([...this.#shardIds], isOwn, this.#checksum);
+    if (wasWritten) this.#parts.onResultWarning(ONLY_RELEASED);
     if (others === 0) return;
     const what = `another import holds back the timers, alarms and expiries of ${others} objects`;
     this.#parts.onResultWarning(`${what}: if it was interrupted, run it again`);
