@@ -1,6 +1,7 @@
 /** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.test.ts). */
 import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";
+import { IMPORTS } from "./bank-imports.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
@@ -20,4 +21,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...RIGHTS,
   ...SPLITS,
   ...FEED,
+  ...IMPORTS,
 ];
