@@ -1,5 +1,6 @@
 /** The gRPC implementation of the connection port. */
 import { parseHostPort } from "../input/host-port.js";
+import { inEmptyContext } from "../patches/empty-context.js";
 import { CALLS } from "../wire/calls.js";
 import { callStream, callUnary, connectionProblem } from "../wire/grpc.js";
 import { acceptsConnection } from "./accepts-connection.js";
@@ -22,7 +23,10 @@ export function openChannel(address: string, access: Access): HostChannel {
     stream: (method, request, options) => callStream(client, method, request, options),
     openCalls: (metadata) =>
       ownHost?.openCalls(metadata) ??
-      client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata),
+      // The stream outlives the call that opens it, so it must not join that call's trace.
+      inEmptyContext(() =>
+        client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata),
+      ),
     watchTraffic: () => client.watchLine(),
     async probe(timeoutMs) {
       const target = parseHostPort(address);

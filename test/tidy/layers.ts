@@ -93,6 +93,7 @@ export const LAYERS: readonly Layer[] = [
       "shared/wire/channel.ts",
       "shared/wire/grpc.ts",
       "shared/wire/calls.ts",
+      "shared/patches/empty-context.ts",
       "shared/tls/",
     ],
     packages: [...NODE, ...GRPC],

@@ -121,7 +121,12 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
   readonly #route: Route;
-  readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
+  readonly #keyspace = (): string | undefined => this.#slots.keyspace;
+  readonly #transport: HandleTransport = {
+    keyspace: this.#keyspace,
+    call: this.#call.bind(this),
+    watch: this.#watch.bind(this),
+  };
   readonly #check = new OptionCheck("ObjectClient");
   readonly #warnings = new CallWarnings();
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
@@ -196,6 +201,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     const { signal, timeoutMs, caller } = checked;
     const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
     return handleOf(nameOf(type), key, {
+      keyspace: this.#keyspace,
       call: (message) => this.#callWith(route, message, checked),
       watch: (of, query, left) =>
         this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, { route, timeoutMs }),

@@ -48,6 +48,11 @@ export class SlotMap {
     void this.#follow();
   }
 
+  /** The name of the wanted keyspace; undefined until the default one is known. */
+  get keyspace(): string | undefined {
+    return this.#wanted;
+  }
+
   /** False while keyspaces may be missing, because no host has had the whole registry from the masters. */
   get isComplete(): boolean {
     return this.#isComplete;
