@@ -259,6 +259,8 @@ export interface ObjectShardStatus {
   readonly timers?: number;
   /** Effects that wait or run, or whose `done` or `failed` has not run. Absent if there are none. */
   readonly effects?: number;
+  /** Objects with an ask whose reply has not arrived. Absent if there are none, and below feature level 8. */
+  readonly awaitingReplies?: number;
   /** Objects whose imported timers, alarm and expiry wait until their import has finished. Absent if there are none. */
   readonly heldObjects?: number;
   /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */

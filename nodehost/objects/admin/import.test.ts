@@ -179,6 +179,7 @@ test("a correction keeps effects and awaited replies with keepWork, and otherwis
     await bank.world.run(1_000);
     bank.away.add(2);
     await bank.call("1asks", "askOther", ["2a"]);
+    assert.equal((await bank.operate(1, "status", undefined)).awaitingReplies, 1);
     await bank.call("1pays", "payOut");
     const { imported, droppedWork } = await bank.import((await bank.export()).map(corrected), { keepWork });
     bank.away.clear();

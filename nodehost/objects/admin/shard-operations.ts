@@ -260,6 +260,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     messages: tasks.messages + outbox.all.size,
     ...(timers > 0 && { timers }),
     ...(tasks.effects > 0 && { effects: tasks.effects }),
+    ...(machine.data.imports.askerCount > 0 && { awaitingReplies: machine.data.imports.askerCount }),
     ...(machine.data.imports.heldCount > 0 && { heldObjects: machine.data.imports.heldCount }),
     ...(isPaused(machine) && { isPaused: true }),
     ...(!mayRun("command", machine) && { isFrozen: true }),

@@ -41,6 +41,10 @@ export class ImportRows {
     return this.#heldCount;
   }
 
+  get askerCount(): number {
+    return this.#askerCount;
+  }
+
   held(object: ObjectName): HeldObject | undefined {
     const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS, objectOf(object));
     if (row === undefined) return undefined;

@@ -406,10 +406,9 @@ class Pass {
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
     if (!this.#looksForLosses || !(this.#parts.replace || isConditional(record))) return false;
-    // The status does not tell whether objects await replies.
-    if (this.#hold?.isSupported === true) return Object.keys((await this.#statusOf(shardId)).objects).length > 0;
-    const { rows, effects } = await this.#statusOf(shardId);
-    return rows !== undefined || effects !== undefined;
+    // Asking about each page costs a round trip. A reply that has arrived counts among the messages.
+    const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
+    return (rows ?? effects ?? awaitingReplies) !== undefined || messages > 0;
   }
 
   async #statusOf(shardId: ShardId): Promise<ObjectShardStatus> {
