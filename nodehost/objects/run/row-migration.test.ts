@@ -141,3 +141,17 @@ test("at level 3 a command must not pass off old rows as converted", async () =>
   await shards.call("ann", "touch");
   assert.deepEqual([await shards.call("ann", "all"), await shards.call("bo", "all")], [["a from 1 at 1"], ["b"]]);
 });
+
+test("a page of follow ends when migrate has used its time, and the next page continues there", async (t) => {
+  const shards = new ObjectShards([userOf(1)]);
+  shards.level = 4;
+  await shards.call("ann", "buy", ["seat", 5]);
+  let spentMs = 0;
+  t.mock.method(shards.env, "now", () => shards.world.nowMs + spentMs);
+  await release(shards, 2, () => (spentMs += 10));
+  const page = (after: number) =>
+    shards.operate(1, "follow", { type: "user", key: "ann", collection: "tickets", after });
+  const first = await page(0);
+  const keys = [first, await page(first.upTo)].map(({ rows }) => rows.map(([key]) => key).join());
+  assert.deepEqual(keys, ["1,2,3", "4,5"]);
+});
