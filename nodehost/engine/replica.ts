@@ -322,7 +322,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
       tracker.overload(commands) ??
-      (tracker.applyWait.isBacklogged ? this.#checkApplyWait(request, type) : undefined);
+      (tracker.applyWait.isBacklogged ? this.#checkApplyWait(request, type, commands) : undefined);
     if (refusal !== undefined) return refusal;
     // Commands and barriers keep their order. A membership change need not, and a repair must not wait for a burst.
     const isBehindHeld = this.#held !== undefined && this.#held.size > 0 && type !== EntryType.ConfigChange;
@@ -334,9 +334,17 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /** A command cannot be taken out of the log, so this is the last moment to reject one that would be applied too late. */
-  #checkApplyWait({ count, timeoutMs, notifyCommit }: RequestState, type: EntryType): OpError | undefined {
+  #checkApplyWait(
+    { count, timeoutMs, notifyCommit }: RequestState,
+    type: EntryType,
+    commands: readonly Uint8Array[],
+  ): OpError | undefined {
     // The commands of objects have run already, and a caller that waits for the commit does not wait for `update`.
     if (type !== EntryType.Application || notifyCommit || this.holdsObjects) return undefined;
+    // The masters' own shard is exempt, and so are the empty entries that open and close sessions.
+    if (this.shardId === 0 || commands.every(({ length }) => length === 0)) return undefined;
+    // A replica that is slower than its peers is not overloaded. If its host said so, the masters would not replace it.
+    if (this.trouble !== undefined) return undefined;
     const { applyWait, proposals } = this.#tracker;
     const ahead = Math.max(proposals.size, this.raft.commit - this.rsm.applied);
     const nowMs = this.#ports.env.now();

@@ -36,6 +36,7 @@ async function openObjects(isAuthorizeSlow = false) {
       indexes: { count: (state) => state.count },
       effects: { slow: { run: async () => work() } },
       commands: {
+        cancelEffect: ({ cancel }) => cancel?.("slow"),
         startEffect: ({ start }) => void start("slow"),
         slowAdd: ({ state }) => work() && ++state.count,
         add: ({ state }) => ++state.count,
@@ -64,13 +65,13 @@ async function objectSubject(name: string, inBatches = false): Promise<Subject> 
   return { cluster, runs, call };
 }
 
-async function machineSubject(method: "update" | "lookup" | "watch"): Promise<Subject> {
+async function machineSubject(method: "update" | "lookup" | "watch", isOnlyLeaderSlow = false): Promise<Subject> {
   const cluster = await SimCluster.open();
   let runs = 0;
   const create = (_: number, replicaId: number) => {
     const work = () => {
       if (replicaId - 1 === leader) runs += 1;
-      cluster.machine(replicaId - 1).block(WORK_MS);
+      if (!isOnlyLeaderSlow || replicaId - 1 === leader) cluster.machine(replicaId - 1).block(WORK_MS);
       return { value: 1 };
     };
     return { update: work, lookup: work, close() {}, async saveSnapshot() {}, async recoverFromSnapshot() {} };
@@ -170,14 +171,19 @@ test("the commands at the end of too large a burst are rejected, not applied aft
   assert.equal(decodeValue((await cluster.world.until(objects.call(key, "count"))).value), inTime.length);
 });
 
-test("a quiet object gets its commands while those of a hot object of its shard are rejected", async () => {
-  const { objects, cluster, calls } = await openObjects();
-  const load = (key: string | undefined, name: string, count: number) =>
-    offer({ cluster, call: (timeoutMs) => calls.call(objects.callOf(key ?? "", name), { timeoutMs }) }, count, 3_000);
-  const [hot, quiet] = await cluster.world.until(Promise.all([load(KEYS[0], "slowAdd", 15), load(KEYS[1], "add", 1)]));
-  assert.ok(hot.some(({ result }) => result === "overloaded"));
-  assert.ok(quiet.every(({ result }) => result === "ok"));
-});
+for (const [kind, slow, quick] of [
+  ["commands", "slowAdd", "add"],
+  ["queries", "slowCount", "count"],
+] as const) {
+  test(`a quiet object gets its ${kind} while those of a hot object of its shard are rejected`, async () => {
+    const { objects, cluster, calls } = await openObjects();
+    const load = (key: string | undefined, name: string, count: number) =>
+      offer({ cluster, call: (timeoutMs) => calls.call(objects.callOf(key ?? "", name), { timeoutMs }) }, count, 3_000);
+    const [hot, quiet] = await cluster.world.until(Promise.all([load(KEYS[0], slow, 15), load(KEYS[1], quick, 1)]));
+    assert.ok(hot.some(({ result }) => result === "overloaded"));
+    assert.ok(quiet.every(({ result, tookMs }) => result === "ok" && tookMs < TIMEOUT_MS / 4));
+  });
+}
 
 test("commands keep their order while they wait for authorize", async () => {
   const { objects, cluster, calls } = await openObjects(true);
@@ -208,12 +214,50 @@ test("reads that wait for their turn fail when their replica stops", async () =>
   assert.equal(subject.runs(), runs);
 });
 
-test("effects that are due together start in slices, and cause no election", async () => {
-  const { objects, cluster, calls, runs } = await openObjects();
+/** Starts 50 effects, and resolves when the first has run. The others then wait for their slices. */
+async function startEffects() {
+  const opened = await openObjects();
+  const { objects, cluster, calls, runs } = opened;
   const terms = termsOf(cluster);
-  await cluster.world.until(
-    Promise.all(KEYS.slice(0, 50).map((key) => calls.call(objects.callOf(key, "startEffect")))),
-  );
+  const callAll = (name: string) =>
+    cluster.world.until(Promise.all(KEYS.slice(0, 50).map((key) => calls.call(objects.callOf(key, name)))));
+  await callAll("startEffect");
+  await cluster.world.when("an effect has run", () => runs() > 0);
+  return { ...opened, terms, callAll };
+}
+
+test("effects that are due together start in slices, and cause no election", async () => {
+  const { objects, cluster, runs, terms } = await startEffects();
   await objects.settle();
   assert.deepEqual([runs(), termsOf(cluster)], [50, terms]);
+});
+
+test("an effect that is canceled while it waits for its slice never starts", async () => {
+  const { cluster, runs, callAll } = await startEffects();
+  await callAll("cancelEffect");
+  const started = runs();
+  await cluster.world.run(2_000);
+  assert.ok(started < 50);
+  assert.equal(runs(), started);
+});
+
+for (const event of ["stops", "hands over its leadership"]) {
+  test(`effects that wait for their slices run once if their host ${event}`, async () => {
+    const { objects, cluster, runs } = await startEffects();
+    const leader = cluster.leaderNow();
+    const transfer = () => cluster.host(leader).syncRequestLeaderTransfer(SHARD, ((leader + 1) % 3) + 1);
+    await cluster.world.until<unknown>(event === "stops" ? objects.stop(leader) : transfer());
+    await objects.settle();
+    assert.equal(runs(), 50);
+  });
+}
+
+test("a replica that is slower than its peers does not make its host report overload", async () => {
+  const subject = await machineSubject("update", true);
+  const { cluster } = subject;
+  const host = cluster.host(cluster.leaderNow());
+  void offer(subject, 10, 25_000);
+  await cluster.world.run(25_000);
+  assert.match(host.getShardInfo(SHARD).waiting, /slow/);
+  assert.equal(host.slicer.calls.meter.overload(), undefined);
 });

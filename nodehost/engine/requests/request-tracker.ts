@@ -10,6 +10,7 @@ import { QueueWait } from "../../../shared/env/queue-wait.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
+import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
@@ -31,6 +32,7 @@ export interface RequestOwner {
   readonly electionTimeoutMs: number;
   readonly raft: Pick<RaftCore, "propose" | "readIndex" | "term" | "membership">;
   readonly waiting: string;
+  readonly trouble?: ApplyTrouble | undefined;
 }
 
 interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
@@ -146,7 +148,9 @@ export class RequestTracker implements RequestCounts {
   /** The error if these commands could not be answered in time, or undefined. */
   overload(commands: readonly Uint8Array[]): OpError | undefined {
     const refusal = this.#admission.refusal(commands, this.queue.bytes);
-    if (refusal !== undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
+    // The rejections of a stalled or slow replica are no overload: the masters must replace it.
+    if (refusal !== undefined && this.#owner.trouble === undefined)
+      this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
     return refusal;
   }
 

@@ -34,7 +34,7 @@ import { jobLimitOf, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Admission, Admitted } from "./admission.js";
-import { BatchJob } from "./batch-job.js";
+import { BatchJob, type BatchWork } from "./batch-job.js";
 import type { Reads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
@@ -312,11 +312,19 @@ export class Calls {
   #answerInTurn(queries: readonly Admitted[], batch: Batch, options: CallOptions, arrivedMs: number): void {
     const { reads, slices } = this.#parts;
     const answer = (query: Admitted): ObjectAnswer => reads.answer(query, arrivedMs);
-    const job = new BatchJob(queries, jobLimitOf(options, arrivedMs), slices.now, {
+    const limit = jobLimitOf(options, arrivedMs);
+    const work: BatchWork<Admitted> = {
       run: (some) => batch.lookUp(some, answer),
       reject: (rest, error) => failAll(batch, rest, error),
-    });
-    reads.queue.add(job);
+    };
+    const { hot } = reads;
+    let quiet = queries;
+    if (hot?.objects.hasAny(arrivedMs) === true) {
+      const ofHot = queries.filter(({ call }) => hot.objects.has(call));
+      quiet = queries.filter(({ call }) => !hot.objects.has(call));
+      if (ofHot.length > 0) hot.queue.add(new BatchJob(ofHot, limit, slices.now, work));
+    }
+    if (quiet.length > 0) reads.queue.add(new BatchJob(quiet, limit, slices.now, work));
   }
 
   /** True if the object of the query has expired. The query is then answered later, or has failed. */

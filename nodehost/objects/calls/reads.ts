@@ -37,6 +37,7 @@ import { AnswerKind, resultOf } from "../state/outcome.js";
 import type { Called, ExpiryWaits } from "../tasks/expiry-waits.js";
 import { type Admission, type Admitted, type Call, NO_ARGUMENTS } from "./admission.js";
 import { foundPage, type IsLeftOut, keyPage, unknownMember } from "./data-reads.js";
+import { COUNTED_MS_MIN, HotObjects } from "./hot-objects.js";
 import type { SplitCalls } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
@@ -59,6 +60,8 @@ export interface ReadParts {
 export class Reads {
   /** The reads that have their read point, and wait for their turn. */
   readonly queue: ShardQueue;
+  /** The queries of hot objects wait in a queue of their own. Undefined until a query is costly. */
+  hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
   readonly #replica: ReplicaPort;
   readonly #parts: ReadParts;
 
@@ -126,6 +129,10 @@ export class Reads {
     const endMs = env.now();
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
+    if (endMs - startMs >= COUNTED_MS_MIN) {
+      this.hot ??= { objects: new HotObjects(), queue: new ShardQueue(this.#parts.slices, shardId) };
+      this.hot.objects.charge(call, endMs - startMs, endMs);
+    }
     if (isSlow(endMs - startMs, endMs - arrivedMs)) {
       const times = { waitMs: Math.round(startMs - arrivedMs), runMs: Math.round(endMs - startMs) };
       application.slowCalls.log({ shardId, type: call.type, key: call.key, method: method.name, ...times }, endMs);

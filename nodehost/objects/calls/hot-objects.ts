@@ -1,0 +1,40 @@
+/** Finds the objects of a shard whose queries take much time, so that the queries of other objects need not wait for them. */
+import type { TimeMs } from "../../../shared/types/ids.js";
+import type { ObjectName } from "../state/expiry.js";
+import { objectOf } from "../state/task-store.js";
+
+/** An object is hot once its queries have taken `HOT_MS` of a period, and until the end of the next period. */
+const PERIOD_MS = 1_000;
+const HOT_MS = 50;
+/** Cheaper queries are not counted. That keeps them fast, and bounds the number of objects in a period. */
+export const COUNTED_MS_MIN = 0.2;
+
+export class HotObjects {
+  readonly #spentMs = new Map<string, number>();
+  #hot = new Set<string>();
+  #periodEndMs: TimeMs = 0;
+
+  hasAny(nowMs: TimeMs): boolean {
+    this.#advance(nowMs);
+    return this.#hot.size > 0;
+  }
+
+  has(object: ObjectName): boolean {
+    return this.#hot.has(objectOf(object));
+  }
+
+  charge(object: ObjectName, tookMs: number, nowMs: TimeMs): void {
+    this.#advance(nowMs);
+    const name = objectOf(object);
+    const spentMs = (this.#spentMs.get(name) ?? 0) + tookMs;
+    this.#spentMs.set(name, spentMs);
+    if (spentMs >= HOT_MS) this.#hot.add(name);
+  }
+
+  #advance(nowMs: TimeMs): void {
+    if (nowMs < this.#periodEndMs) return;
+    this.#hot = new Set([...this.#hot].filter((name) => (this.#spentMs.get(name) ?? 0) >= HOT_MS));
+    this.#spentMs.clear();
+    this.#periodEndMs = nowMs + PERIOD_MS;
+  }
+}
