@@ -1,4 +1,4 @@
-/** The state machine of objects of the release before and that of today apply the same entries, with any budget. */
+/** The object state machines of recent releases and of this build apply the same entries, with any cache size. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -10,18 +10,24 @@ import { findIn } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
 import { seedsOf } from "../kit/volume.js";
-import { oldBuild, PEERS, PREVIOUS } from "./old-build.js";
+import { oldBuild, PEERS } from "./old-build.js";
 
 /** The machines of older releases need `giveWay`. */
 const OLD_OPTIONS: object = { giveWay: async (): Promise<void> => {} };
-const file = join((await oldBuild(PREVIOUS)).home, "dist/nodehost/objects/state/machine.js");
-const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
+/** The newest release of each feature level from 5 on. */
+const COMPARED = PEERS.filter(
+  ({ featureLevel }, at) => featureLevel >= 5 && featureLevel !== PEERS[at + 1]?.featureLevel,
+);
 
-const MACHINES = [
-  () => new OldMachine(2, new Map(), OLD_OPTIONS),
-  () => new ObjectMachine(2, new Map(), { cache: new SlotCache(0) }),
-  () => new ObjectMachine(2, new Map(), { cache: new SlotCache(4_000) }),
-];
+async function loadMachines(release: string): Promise<(() => ObjectMachine)[]> {
+  const file = join((await oldBuild(release)).home, "dist/nodehost/objects/state/machine.js");
+  const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
+  return [
+    () => new OldMachine(2, new Map(), OLD_OPTIONS),
+    () => new ObjectMachine(2, new Map(), { cache: new SlotCache(0) }),
+    () => new ObjectMachine(2, new Map(), { cache: new SlotCache(4_000) }),
+  ];
+}
 
 async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
   yield* chunks;
@@ -42,12 +48,15 @@ function framesOf(chunks: readonly Uint8Array[]): unknown {
   return { head: all.toString("hex", 0, 4 + all.readUInt32LE(0)), objects: objects.sort(), others };
 }
 
-for (const seed of seedsOf(3, 40)) {
-  test(`both give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
+const CASES = COMPARED.flatMap((peer) => [...seedsOf(3, 40)].map((seed) => ({ ...peer, seed })));
+
+for (const { release, featureLevel, seed } of CASES) {
+  test(`${release} and this build give the same results, hashes and frames, and restore each other's snapshots: seed ${seed}`, async (t) => {
     const shards = new ObjectShards([boxOf(1)]);
-    shards.level = PEERS.find(({ release }) => release === PREVIOUS)?.featureLevel ?? assert.fail();
+    shards.level = featureLevel;
+    const machines = await loadMachines(release);
     const leader = shards.machine();
-    let followers = MACHINES.map((make) => make());
+    let followers = machines.map((make) => make());
     const update = leader.update.bind(leader);
     t.mock.method(leader, "update", (entries: Parameters<typeof update>[0]) => {
       const results = update(entries);
@@ -67,7 +76,7 @@ for (const seed of seedsOf(3, 40)) {
       const expected = [await leader.getHash(), framesOf(await snapshotOf(leader))];
       for (const [at, follower] of followers.entries())
         assert.deepEqual([await follower.getHash(), framesOf(snapshots[at] ?? [])], expected);
-      followers = MACHINES.map((make) => make());
+      followers = machines.map((make) => make());
       for (const [at, follower] of followers.entries())
         await follower.recoverFromSnapshot(streamOf(snapshots.at(at - 1) ?? []), new AbortController().signal);
     }

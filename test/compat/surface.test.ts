@@ -81,7 +81,7 @@ const MIGRATE_STEPS = [
 /** A sentence stands where `never` stood. It accepts no promise either, which test/api/examples.long.test.ts shows. */
 const ASYNC_REASON = /^(Answering|Synchronous): is .*"a command or query must not be async: .*, was .*\? never : /;
 
-/** The result has more members. The comparison does not see that an intersection fits each of its parts. */
+/** The result has more members, so a variable that is reassigned needs the annotation `OpenDeployment`. */
 const OPEN_HAS_FEED = "open: is OpenDeployment & FeedClient, was OpenDeployment";
 
 const BEFORE_03 = ["7bd38e7", "d0943532"];
@@ -93,14 +93,16 @@ const BEFORE_07 = [...BEFORE_06, "75b19900"];
 /** A difference is accepted only against the records from before it. Against later ones it would hide a new break. */
 function isAccepted(line: string, release: string): boolean {
   const matches = (...patterns: RegExp[]): boolean => patterns.some((pattern) => pattern.test(line));
-  if (BEFORE_07.includes(release) && line === OPEN_HAS_FEED) return true;
+  if (line === OPEN_HAS_FEED) return true;
   if (BEFORE_06.includes(release) && matches(ASYNC_REASON)) return true;
   if (BEFORE_05.includes(release) && matches(...MORE_OPTIONAL, ...MIGRATE_STEPS)) return true;
   if (BEFORE_04.includes(release) && matches(...WIDER_BY_PARAMETER)) return true;
   return BEFORE_03.includes(release) && (Object.hasOwn(ACCEPTED, line) || matches(ASKS_FOR_LESS, MORE_PARTS));
 }
 
+/** The waivers above cover only changes that were released up to 0.7. No later change can be waived: fix the type. */
 function breaksSince(release: string, now: Surface): string[] {
+  if (!BEFORE_07.includes(release)) return compareSurfaces(recorded(release), now, { protectMocks: true });
   return compareSurfaces(recorded(release), now).filter((line) => !isAccepted(line, release));
 }
 
@@ -127,6 +129,24 @@ test("a change to the parameter of defineObject is a break, also in a type that 
     const api = old.api.map((line) => line.replace(from, to));
     assert.notDeepEqual(breaksSince(PREVIOUS, { ...old, api }), [], `${from}`);
   }
+});
+
+test("a new member must not break a mock, or the reassignment of a result", () => {
+  const old = recorded(PREVIOUS);
+  const breaksAfter = (from: RegExp, to: string): string[] => {
+    const api = old.api.map((line) => line.replace(from, to));
+    assert.notDeepEqual(api, old.api, `${from}`);
+    return breaksSince(PREVIOUS, { ...old, api });
+  };
+  for (const name of ["ObjectClient", "FeedClient", "OpenDeployment", "ImportCounts", "ManagedHost"]) {
+    const head = new RegExp(`^interface ${name}$`);
+    assert.deepEqual(breaksAfter(head, "$&\n  extra: number"), [`${name}.extra is required`]);
+    assert.deepEqual(breaksAfter(head, "$&\n  extra?: number"), []);
+  }
+  for (const narrower of ["TestObjects", "FeedClient & Disposable"]) {
+    assert.notDeepEqual(breaksAfter(/^(function connect.*)<FeedClient>$/, `$1<${narrower}>`), [], narrower);
+  }
+  assert.deepEqual(breaksAfter(/^class MasterClient\b.*/, "$&\n  extra(): void"), []);
 });
 
 /** Compares the record of the oldest release with a copy in which one text is replaced. */

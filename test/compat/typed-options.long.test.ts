@@ -1,9 +1,12 @@
 /** What the comparison in surface.test.ts cannot judge, because it does not resolve type parameters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { open } from "../../deploy/server/index.js";
 import {
   collection,
+  type connect,
   defineObject,
+  type FeedClient,
   type FindOptions,
   type FollowOptions,
   type IndexValue,
@@ -18,6 +21,14 @@ type MembersOf06 = Of06 | "import" | "retry" | "drop" | "remove" | "storedKeys" 
 
 /** Does not compile if `ObjectClient` gets a required member, which a mock or wrapper of 0.6 would lack. */
 export const asClient = (mock: Pick<ObjectClient, MembersOf06>): ObjectClient => mock;
+
+type MembersOf07 = MembersOf06 | "changes";
+type Connected = Awaited<ReturnType<typeof connect>>;
+type Opened = Awaited<ReturnType<typeof open>>;
+
+/** These also cover internal members, which surface.json leaves out. */
+export const asConnected = (mock: Pick<FeedClient, MembersOf07>): Connected => mock;
+export const asOpened = (mock: Pick<Opened, MembersOf07 | "addresses" | typeof Symbol.asyncDispose>): Opened => mock;
 
 test("options of find and follow that were typed for 0.3 still fit, and are read as they were", async () => {
   const byCents = (state: { cents: number }): IndexValue | undefined => state.cents;
