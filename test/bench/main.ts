@@ -33,6 +33,7 @@ const COMMANDS: ReadonlyMap<string, string> = new Map([
   ["count", "count/main.js"],
   ["distance", "distance.js"],
   ["open", "accounts/open-main.js"],
+  ["overload", "overload/main.js"],
   ["paired", "accounts/paired-main.js"],
   ["split", "split/main.js"],
   ["steady", "steady/main.js"],
@@ -73,6 +74,7 @@ function defined(): Command {
     .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
     .addHelpText("after", "To measure one process beside SQLite: npm run bench -- open --help")
     .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
+    .addHelpText("after", "To offer more load than the hosts can serve: npm run bench -- overload --help")
     .addHelpText("after", "To count the instructions, turns and writes of a call: npm run bench -- count --help")
     .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
     .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")

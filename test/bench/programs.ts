@@ -41,6 +41,12 @@ export function isRelease(build: string): boolean {
   return existsSync(path.join(ROOT, "test", "compat", build, "package.tgz"));
 }
 
+/** Returns an error message unless `homeOf` can resolve `build`. */
+export function checkBuild(build: string): string | undefined {
+  if (isRelease(build) || existsSync(path.join(build, "dist"))) return undefined;
+  return `${build} is neither a built checkout nor a release of test/compat`;
+}
+
 /** The folder of a built checkout, or of the package of a release that is named by its commit. */
 export async function homeOf(build: string): Promise<string> {
   return isRelease(build) ? (await oldBuild(build)).home : path.resolve(build);

@@ -11,7 +11,7 @@ import { exportOf, KV_SHARDS } from "./drumline-driver.js";
 import type { Operation } from "./plan.js";
 import type { Defer, Servers, System } from "./servers.js";
 
-const DEFAULT_DOWN_AFTER_MS = 300_000;
+export const DEFAULT_DOWN_AFTER_MS = 300_000;
 const PATIENT = { timeoutMs: HANG_MS };
 
 export const application = (
@@ -58,7 +58,7 @@ export function serverVariablesOf(home: string): Record<string, string> {
  * The masters would do this, too, but only in the middle of a row. Until then one deployment may have its leaders on two
  * hosts and another on three, and their speeds differ by a tenth.
  */
-async function spreadLeaders(addresses: readonly string[]): Promise<void> {
+export async function spreadLeaders(addresses: readonly string[]): Promise<void> {
   const registry = await ShardRegistry.open(addresses);
   const client = new ShardClient(registry);
   try {

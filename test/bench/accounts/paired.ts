@@ -84,7 +84,8 @@ async function runBlock(systems: readonly Running[], row: Row, turnMs: number): 
   });
 }
 
-const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length;
+export const mean = (values: readonly number[]): number =>
+  values.reduce((sum, value) => sum + value, 0) / values.length;
 
 function standardError(values: readonly number[]): number {
   if (values.length < 2) return 0;

@@ -1,0 +1,33 @@
+/** The rows of the regression benchmark. test/bench/README.md describes them. */
+import type { Site } from "../workload/deployment.js";
+import { diskWrites, distantWrites, failover, hotWrites, largeBurst, scrub, smallBurst } from "./cluster-workloads.js";
+import { coldRows, embeddedBurst, watchLatency } from "./embedded-workloads.js";
+import type { Turn } from "./figures.js";
+
+export interface RegressionRow {
+  readonly id: string;
+  readonly setUp: (site: Site) => Promise<Turn>;
+  /** How often both builds are started. CPU-bound rows need two starts, because processes of one build differ. */
+  readonly starts: number;
+  /** Turns after each start of which only the failed calls count. */
+  readonly warmups: number;
+  readonly turns: number;
+  readonly execArgv?: string[];
+  readonly needsLinux?: boolean;
+}
+
+const SMALL_HEAP = ["--max-old-space-size=512"];
+
+export const REGRESSION_ROWS: readonly RegressionRow[] = [
+  { id: "hot-writes", setUp: hotWrites, starts: 2, warmups: 15, turns: 20 },
+  { id: "disk-writes", setUp: diskWrites, starts: 2, warmups: 3, turns: 10, needsLinux: true },
+  { id: "distant-writes", setUp: distantWrites, starts: 1, warmups: 3, turns: 8, needsLinux: true },
+  { id: "cold-rows", setUp: coldRows, starts: 1, warmups: 0, turns: 5, needsLinux: true },
+  { id: "watches", setUp: watchLatency, starts: 1, warmups: 0, turns: 3 },
+  { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 2, turns: 6 },
+  { id: "burst-large", setUp: largeBurst, starts: 2, warmups: 1, turns: 4 },
+  { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
+  { id: "killed-host", setUp: (site) => failover(site, "SIGKILL"), starts: 1, warmups: 0, turns: 4 },
+  { id: "frozen-host", setUp: (site) => failover(site, "SIGSTOP"), starts: 1, warmups: 0, turns: 3 },
+  { id: "scrub", setUp: scrub, starts: 1, warmups: 0, turns: 3 },
+];
