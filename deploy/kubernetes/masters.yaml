@@ -5,6 +5,7 @@ metadata:
   labels: { app.kubernetes.io/name: drumline-master }
 spec:
   clusterIP: None
+  # Required: a pod becomes ready only after its peers have connected to it by name.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: drumline-master }
   ports:
@@ -45,7 +46,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: drumline-master
+  # Pods start together, because they need each other for a quorum. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # Gives the hosts time to report to a new leading master before the next master stops.
+  minReadySeconds: 10
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-master }
   template:

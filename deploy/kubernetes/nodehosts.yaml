@@ -5,6 +5,7 @@ metadata:
   labels: { app.kubernetes.io/name: drumline-nodehost }
 spec:
   clusterIP: None
+  # Required: a pod becomes ready only after its peers have connected to it by name.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: drumline-nodehost }
   ports:
@@ -57,7 +58,10 @@ spec:
   # Each host needs a node of its own.
   replicas: 4
   serviceName: drumline-nodehost
+  # Pods start together, because they need each other for a quorum. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # Gives the masters time to move leaders back to a restarted host before the next host stops.
+  minReadySeconds: 15
   selector:
     matchLabels: { app.kubernetes.io/name: drumline-nodehost }
   template:

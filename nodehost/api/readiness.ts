@@ -1,26 +1,32 @@
 /**
- * Decides when a host that has just opened is ready: each replica with data here runs, and has caught up once if its
- * shard has a leader. A rolling restart waits for this before it stops the next host.
+ * Decides when a host or master that has just opened is ready, which means that a rolling restart may stop the next one:
+ * each replica with data here runs and has caught up once, and messages pass to and from its peers.
+ *
+ * A replica without a leader cannot catch up. If its shard has lost the quorum, waiting would block every rollout. If
+ * this host is cut off from the leader, stopping the next host would cost the quorum. `#leaderWaitMs` tells them apart.
  *
  * Invariant: a host that was ready stays ready. So failures of other hosts, masters or NATS never make it unready.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
+import { quorumSize } from "../../shared/types/membership.js";
 import type { Engine, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { Calls } from "./calls.js";
 
 const CHECK_MS = 100;
-/** After this many election timeouts without a leader, the shard has none. An election begins within two. */
+/** The shortest wait for a leader, in election timeouts. An election begins within two. */
 const LEADERLESS_TIMEOUTS = 3;
+/** The wait for a problem that may be a peer's and not this host's. It outlasts the usual DNS cache of 30 s. */
+export const UNCERTAIN_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
 /** Faults of replicas that are no longer members of their shard. */
 const LEFT = ["removed", "superseded"];
 
 export interface ReadinessOptions {
-  readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy">;
+  readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy" | "reachability">;
   readonly logDb: Pick<LogDb, "list" | "state">;
-  readonly env: Pick<Env, "now" | "timers">;
+  readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly calls: Pick<Calls, "read">;
   /** Why the replica of a shard could not be started. */
   readonly failures: ReadonlyMap<ShardId, string> | undefined;
@@ -41,12 +47,16 @@ export class Readiness {
   readonly #options: ReadinessOptions;
   readonly #pending = new Set<Pending>();
   readonly #starting = new Set<ShardId>();
+  /** The hosts of the other voters and witnesses of the shards in which this host votes. */
+  readonly #peers = new Set<Target>();
+  readonly #sinceMs: TimeMs;
   readonly #timer: TimerHandle;
   #onReady = (): void => {};
   #why = "";
 
   constructor(options: ReadinessOptions) {
     this.#options = options;
+    this.#sinceMs = options.env.now();
     for (const { shardId, replicaId } of options.logDb.list().present) {
       this.#pending.add({ shardId, replicaId, contactMs: undefined, isReading: false });
     }
@@ -57,7 +67,7 @@ export class Readiness {
     this.#check();
   }
 
-  /** One line for each replica that the host waits for, those that cannot start first. Empty if the host is ready. */
+  /** One line for each replica and peer that the host waits for, replicas that cannot start first. Empty if ready. */
   get why(): string {
     return this.#why;
   }
@@ -75,6 +85,8 @@ export class Readiness {
     }
     const failed: string[] = [];
     const behind: string[] = [];
+    const { reachability } = this.#options.engine;
+    const isIsolated = ![...this.#peers].some((peer) => reachability.stateOf(peer) === "connected");
     for (const pending of this.#pending) {
       const { shardId, replicaId } = pending;
       const replica = this.#options.engine.replica(shardId);
@@ -82,14 +94,31 @@ export class Readiness {
         this.#pending.delete(pending);
         continue;
       }
-      const why = replica?.working === true ? this.#whyBehind(pending, replica) : this.#whyDown(pending, replica);
+      const why =
+        replica?.working === true ? this.#whyBehind(pending, replica, isIsolated) : this.#whyDown(pending, replica);
       if (why !== "")
         (replica?.working === true ? behind : failed).push(`shard ${shardId} replica ${replicaId} ${why}`);
     }
-    const lines = [...failed, ...behind];
-    const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
-    this.#why = [...lines.slice(0, NAMED_MAX), ...more].join("\n");
-    if (lines.length > 0) return;
+    this.#conclude([...failed, ...behind]);
+  }
+
+  /** `lines` names the replicas that the host waits for. */
+  #conclude(lines: readonly string[]): void {
+    const { engine, env } = this.#options;
+    const peers = [...this.#peers];
+    const problems = peers.map((peer) => engine.reachability.problemOf(peer)).filter((problem) => problem !== "");
+    // A replica catches up through its leader alone, but needs the other followers once that leader stops.
+    const waitsForPeer = env.now() - this.#sinceMs < UNCERTAIN_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
+    if (lines.length > 0 || waitsForPeer) {
+      const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
+      this.#why = [...lines.slice(0, NAMED_MAX), ...more, ...problems.slice(0, NAMED_MAX)].join("\n");
+      return;
+    }
+    if (this.#pending.size > 0 || problems.length > 0) {
+      const fields = { leaderlessShards: this.#pending.size, peers: problems.slice(0, NAMED_MAX) };
+      env.logger.warn(fields, "ready despite leaderless shards or unreachable peers: check drumline status");
+    }
+    this.#why = "";
     this.#timer.cancel();
     this.#pending.clear();
     this.#onReady();
@@ -113,18 +142,41 @@ export class Readiness {
     return "is starting";
   }
 
-  /** Empty if the shard has no leader. The replica stays pending then, in case that one appears in time. */
-  #whyBehind(pending: Pending, replica: Replica): string {
+  /** Empty once the wait for a leader has ended. The replica stays pending then, because a leader may still appear. */
+  #whyBehind(pending: Pending, replica: Replica, isIsolated: boolean): string {
     const nowMs = this.#options.env.now();
     const knowsLeader = replica.serving && replica.raft.leaderId !== 0;
+    for (const peer of votingPeers(replica)) this.#peers.add(peer);
     pending.contactMs = Math.max(pending.contactMs ?? nowMs, replica.leaderContactMs(nowMs));
     if (knowsLeader && replica.config.isWitness) {
       this.#pending.delete(pending);
       return "";
     }
     if (knowsLeader && !pending.isReading) this.#read(pending);
-    if (nowMs - pending.contactMs > LEADERLESS_TIMEOUTS * replica.electionTimeoutMs) return "";
+    const leaderlessMs = nowMs - pending.contactMs;
+    const isOverdue = leaderlessMs > LEADERLESS_TIMEOUTS * replica.electionTimeoutMs;
+    if (isOverdue && leaderlessMs > this.#leaderWaitMs(replica, isIsolated)) return "";
     return knowsLeader ? "is catching up" : "is looking for its leader";
+  }
+
+  /** How long a replica without a leader keeps the host unready. `isIsolated`: no peer of any shard is connected. */
+  #leaderWaitMs(replica: Replica, isIsolated: boolean): number {
+    const peers = votingPeers(replica);
+    if (peers.length === 0) return 0;
+    const states = peers.map((peer) => this.#options.engine.reachability.stateOf(peer));
+    const quorum = quorumSize(replica.raft.membership);
+    const stopped = states.filter((state) => state === "stopped").length;
+    // No leader can exist. In a cold start, the stopped peers may be started only after this host is ready. A replica
+    // that is held at its first start may need an answer from every member.
+    if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
+    const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
+    const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
+    return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : UNCERTAIN_WAIT_MS;
+  }
+
+  #isOneWay(peer: Target): boolean {
+    const state = this.#options.engine.reachability.stateOf(peer);
+    return state === "outboundOnly" || state === "inboundOnly";
   }
 
   /** A read point completes when the replica has applied all that the leader had committed. */
@@ -135,4 +187,11 @@ export class Readiness {
       if (code === "completed") this.#pending.delete(pending);
     });
   }
+}
+
+/** The hosts of the other voters and witnesses. None if the replica has no vote, because then no quorum depends on it. */
+function votingPeers({ replicaId, raft }: Replica): Target[] {
+  const { voters, witnesses } = raft.membership;
+  if (!voters.has(replicaId) && !witnesses.has(replicaId)) return [];
+  return [...voters, ...witnesses].filter(([id]) => id !== replicaId).map(([, target]) => target);
 }

@@ -3,7 +3,8 @@
  * not for an election. A leader that cannot be moved in time steps down. From then on the replicas of this host avoid
  * leadership (`avoidLeadership` in nodehost/raft/timers.ts), until the drain ends.
  */
-import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import { kindOf, LeaderSpread, type Restarts } from "./leader-spread.js";
 import type { Replica } from "./replica.js";
 import { bestTarget } from "./requests/leader-transfer.js";
 import { RequestState } from "./requests/requests.js";
@@ -15,8 +16,7 @@ export interface DrainPorts {
   /** Times out the request at its deadline. */
   readonly watch: (request: RequestState) => void;
   readonly ready: (replica: Replica) => void;
-  /** Hosts that have just started. Their code is not optimised yet, so they would serve clients slowly. */
-  readonly cold: () => ReadonlySet<Target>;
+  readonly hosts: Restarts;
 }
 
 /** Result of a drain for the shards that the host led. */
@@ -45,7 +45,8 @@ export class Drain {
   /** Moves all leaderships away until `endMs`. If the caller aborts, the drain ends. */
   async begin(endMs: TimeMs, signal: AbortSignal | undefined): Promise<DrainResult> {
     if (signal?.aborted !== true) this.#avoidLeadership(true);
-    const move = { endMs, signal, given: new Map(), cold: this.#ports.cold(), ports: this.#ports };
+    const ports = this.#ports;
+    const move = { endMs, signal, spread: new LeaderSpread(this.#replicas.values(), ports.hosts, ports.now()), ports };
     const result = await moveLeaders(this.#replicas.values(), move);
     if (signal?.aborted === true) this.end();
     return result;
@@ -96,27 +97,27 @@ interface Move {
   readonly endMs: TimeMs;
   /** After an abort no further leadership is moved or given up. */
   readonly signal: AbortSignal | undefined;
-  /** Number of leaderships given to each host so far. */
-  readonly given: Map<string, number>;
-  readonly cold: ReadonlySet<Target>;
+  readonly spread: LeaderSpread;
   readonly ports: DrainPorts;
 }
 
 /** Tries one target after the other. Returns true if another replica leads. */
-async function moveOne(replica: Replica, { endMs, signal, given, cold, ports }: Move): Promise<boolean> {
+async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move): Promise<boolean> {
   const tried = new Set<number>();
+  const kind = kindOf(replica);
   while (leads(replica) && ports.now() < endMs && signal?.aborted !== true) {
     const status = replica.status();
-    const target = bestTarget(status, { tried, given, cold });
+    const target = bestTarget(status, { tried, compare: (a, b) => spread.compare(kind, a, b) });
     if (target === undefined) return false;
     tried.add(target);
     const host = status.membership.voters.get(target) ?? "";
-    given.set(host, (given.get(host) ?? 0) + 1);
+    spread.add(kind, host);
     const request = new RequestState("transfer", replica.shardId, endMs);
     const refusal = replica.askLeader((requests) => requests.transfer(request, target));
     if (refusal !== undefined) request.fail("rejected", refusal);
     ports.watch(request);
-    const { code } = await request.completed;
+    const { code, error } = await request.completed;
+    if (code === "completed" || error?.code === "DL_ERR_TIMEOUT") spread.noteResult(host, code === "completed");
     if (code === "completed") return true;
   }
   return !leads(replica) && replica.raft.leaderId !== 0;

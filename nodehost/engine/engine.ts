@@ -36,6 +36,7 @@ import { JobQueue } from "./job-queue.js";
 import { Packing } from "./packing.js";
 import { Peers } from "./peers.js";
 import { HostWatch } from "./quiesce/host-watch.js";
+import { Reachability } from "./reachability.js";
 import { type ReloadableConfig, reload } from "./reload.js";
 import type { Replica, TurnPorts } from "./replica.js";
 import { LogQueries } from "./requests/log-query.js";
@@ -83,6 +84,7 @@ export class Engine {
   readonly #saves: JobQueue;
   readonly #watched = new Set<RequestState>();
   readonly hosts: HostWatch;
+  readonly reachability: Reachability;
   readonly #leaderless: LeaderlessShards;
   readonly #packing = new Packing();
   readonly logQueries: LogQueries;
@@ -105,8 +107,8 @@ export class Engine {
     const ready = (replica: Replica): void => this.#turns.add(replica);
     this.hosts = new HostWatch(transport);
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
-    const cold = (): ReadonlySet<Target> => this.hosts.restartedSince(env.now() - LIMITS.coldProcessMs);
-    this.drain = new Drain(this.#replicas, { now: env.now, ready, cold, watch: (request) => this.watch(request) });
+    this.reachability = new Reachability({ ...options, hosts: this.hosts });
+    this.drain = new Drain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch: (one) => this.watch(one) });
     this.slowCalls = new SlowCalls(env.logger);
     const context: TurnContext = {
       now: env.now,
@@ -401,6 +403,7 @@ export class Engine {
   onMessages(from: Hello, messages: readonly WireMessage[]): void {
     const nowMs = this.#options.env.now();
     this.hosts.heard(from, nowMs);
+    this.reachability.onMessages(from.hostId);
     this.#peers.onMessages(from, this.capacity.admit(messages), nowMs);
     this.#turns.hostsChanged();
   }
@@ -410,8 +413,9 @@ export class Engine {
     this.#peers.onConnected(target);
   }
 
-  onUnreachable(target: Target, why = ""): void {
-    this.#ports.events({ type: "connectionFailed", target, hostId: "", why });
+  onUnreachable(target: Target, error?: OpError): void {
+    this.#ports.events({ type: "connectionFailed", target, hostId: "", why: error?.message ?? "" });
+    this.reachability.onUnreachable(target, error);
     this.#peers.onUnreachable(target);
     for (const replica of this.#replicas.values()) {
       if (replica.raft.quiesced) continue;

@@ -97,7 +97,7 @@ export class PeerGate implements TransportHandler {
   }
 
   onUnreachable(target: Target, error?: OpError): void {
-    this.#options.engine.onUnreachable(target, error?.message);
+    this.#options.engine.onUnreachable(target, error);
     this.#options.contacts.onUnreachable(target, error?.message);
   }
 

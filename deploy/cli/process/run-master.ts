@@ -113,18 +113,18 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const { env, registry } = processEnv(output, values);
   const addresses = addressesOf(values);
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
-  const late: { master: Master | undefined; api: AdminService | undefined } = { master: undefined, api: undefined };
+  const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
   const scrapes: Scrapes = {};
   const bus = busOf(values, env, `master-${raftAddress}`);
   // Its connection would keep the process alive after a failed start.
   life.defer(() => bus.close());
-  const security: Partial<Security> = securityOf(values) ?? {};
+  const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
   // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready"
   // while it stops.
   const http: string = await startHttp(life, {
     address: listen.httpAddress,
     registry,
-    notReady: () => whyDeaf(bus.status()),
+    notReady: () => whyDeaf(bus.status()) || (late.readiness?.why ?? ""),
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
@@ -152,15 +152,15 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     logger: env.logger,
     onFatal: life.fatal,
     ...(listen.listenAddress === undefined ? {} : { listenAddress: listen.listenAddress }),
-    mutualTls: security.mutualTls,
+    mutualTls,
     controlSignatures: values.controlSignatures,
   });
   late.master = master;
+  late.readiness = master.store.host.watchReadiness();
   life.defer(() => master.close());
   const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = values;
   const settings = { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead };
   const address = listen.apiAddress ?? portAbove(listen.listenAddress ?? raftAddress, 1);
-  const { mutualTls, tokenFile } = security;
   const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
   const api = await startAdminService({
     backupDir: values.backupDir,

@@ -29,18 +29,21 @@ function status(peers: readonly PeerStatus[]): RaftStatus {
   };
 }
 
-test("the best target is an active, caught-up voter; shards are spread over equal targets", () => {
+test("the best target is an active, caught-up voter; the caller orders equal targets", () => {
   assert.equal(bestTarget(status([])), undefined);
   assert.equal(bestTarget(status([peer(9)])), undefined, "a learner");
   assert.equal(bestTarget(status([peer(2, { active: false }), peer(3, { state: "snapshot" })])), undefined);
   assert.equal(bestTarget(status([peer(2, { match: 100 }), peer(3, { match: 4_990 })])), 3);
   assert.equal(bestTarget(status([peer(2, { match: 100 }), peer(3, { match: 200 })])), 3, "the nearer one");
   assert.equal(bestTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
-  assert.equal(bestTarget(status([peer(2), peer(3)]), { given: new Map([["h2", 1]]) }), 3);
   assert.equal(bestTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
-  const cold = new Set(["h2"]);
-  assert.equal(bestTarget(status([peer(2), peer(3)]), { cold, given: new Map([["h3", 9]]) }), 3);
-  assert.equal(bestTarget(status([peer(2), peer(3, { match: 100 })]), { cold }), 2, "cold is better than far behind");
+  const compare = (a: string, b: string): number => Number(a === "h2") - Number(b === "h2");
+  assert.equal(bestTarget(status([peer(2), peer(3)]), { compare }), 3);
+  assert.equal(
+    bestTarget(status([peer(2), peer(3, { match: 100 })]), { compare }),
+    2,
+    "busy is better than far behind",
+  );
 });
 
 interface FakeRaft {

@@ -1,6 +1,6 @@
 /** The open leadership transfer of one replica (one at a time), and the choice of a target if the caller named none. */
 import { OpError } from "../../../shared/errors.js";
-import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import type { Index, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { quorumSize } from "../../../shared/types/membership.js";
 import type { RaftCore, RaftStatus, TransferRefusal, TransferResult } from "../../raft/types.js";
 import type { RequestCode, RequestState } from "./requests.js";
@@ -86,10 +86,8 @@ export interface TargetChoice {
   readonly tried?: ReadonlySet<ReplicaId>;
   /** Only members on these hosts. */
   readonly among?: ReadonlySet<string>;
-  /** Members on these hosts come after all others that are as far caught up. */
-  readonly cold?: ReadonlySet<string>;
-  /** Number of leaderships given to each host so far. Of equal candidates the one with the fewest wins. */
-  readonly given?: ReadonlyMap<string, number>;
+  /** Orders the hosts of members that are equally caught up. A negative result prefers the first host. */
+  readonly compare?: (a: Target, b: Target) => number;
 }
 
 /** The best voter to take over from this leader: recently in contact, and caught up. Undefined if there is none. */
@@ -102,14 +100,9 @@ export function bestTarget(status: RaftStatus, choice: TargetChoice = {}): Repli
     if (choice.among?.has(host) === false) continue;
     const behind = Math.max(0, status.commit - match);
     const lag = behind <= CAUGHT_UP_ENTRIES ? 0 : behind;
-    candidates.push({
-      replicaId,
-      lag,
-      cold: Number(choice.cold?.has(host) === true),
-      given: choice.given?.get(host) ?? 0,
-    });
+    candidates.push({ replicaId, lag, host });
   }
-  candidates.sort((a, b) => a.lag - b.lag || a.cold - b.cold || a.given - b.given || a.replicaId - b.replicaId);
+  candidates.sort((a, b) => a.lag - b.lag || choice.compare?.(a.host, b.host) || a.replicaId - b.replicaId);
   return candidates[0]?.replicaId;
 }
 

@@ -149,7 +149,9 @@ export class SimLink {
     if (generation !== this.#generation || this.#local.core.closed) return;
     const remote = this.#network.at(address);
     if (remote === undefined || !this.#network.reaches(this.#local.address, address)) {
-      this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", `nobody answers at ${address}`));
+      const code = this.#network.reaches(this.#local.address, address) ? "ECONNREFUSED" : "ETIMEDOUT";
+      const cause = Object.assign(new Error(code), { code });
+      this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", `nobody answers at ${address}`, { cause }));
       return;
     }
     const met = meet(this.#local, remote, Lane.Messages, (peer) => checkExpectedHost(this.target, peer));

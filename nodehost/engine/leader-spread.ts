@@ -1,0 +1,70 @@
+/**
+ * Ranks the hosts that take over the leaders of a draining host, so that the least loaded ones get the most. It needs no
+ * master: a host's load is estimated from the shards that it leads among those that have a replica here.
+ */
+import { LIMITS } from "../../shared/limits.js";
+import type { Target, TimeMs } from "../../shared/types/ids.js";
+import type { Replica } from "./replica.js";
+
+/** For this long, a restart explains why a host leads nothing. */
+const RESTART_WINDOW_MS = 600_000;
+
+/** Each kind is spread separately, so that many idle shards do not hide a few active ones. */
+export type ShardKind = "active" | "idle";
+
+export interface Restarts {
+  restartedSince(sinceMs: TimeMs): ReadonlySet<Target>;
+}
+
+export function kindOf({ raft }: Replica): ShardKind {
+  return raft.quiesced ? "idle" : "active";
+}
+
+export class LeaderSpread {
+  readonly #leaders: Record<ShardKind, Map<Target, number>> = { active: new Map(), idle: new Map() };
+  /** These hosts have just started, so their code is not optimized yet. That only breaks ties. */
+  readonly #cold: ReadonlySet<Target>;
+  /** These hosts let their last transfer time out, which blocks a shard's writes for an election timeout. */
+  readonly #unresponsive = new Set<Target>();
+
+  constructor(replicas: Iterable<Replica>, restarts: Restarts, nowMs: TimeMs) {
+    this.#cold = restarts.restartedSince(nowMs - LIMITS.coldProcessMs);
+    const hosts = new Set<Target>();
+    const leading = new Set<Target>();
+    for (const replica of replicas) {
+      if (!replica.working) continue;
+      const { membership, leaderId } = replica.raft;
+      for (const [id, host] of membership.voters) {
+        if (id === replica.replicaId) continue;
+        hosts.add(host);
+        if (id !== leaderId) continue;
+        leading.add(host);
+        this.add(kindOf(replica), host);
+      }
+    }
+    // A host that leads nothing without having restarted is probably kept free of leaders, because it is slow, drained
+    // or in a distant zone. It counts as an average host, so that it does not attract all of them.
+    const restarted = restarts.restartedSince(nowMs - RESTART_WINDOW_MS);
+    for (const counts of Object.values(this.#leaders)) {
+      const average = [...counts.values()].reduce((sum, count) => sum + count, 0) / Math.max(1, leading.size);
+      for (const host of hosts) if (!leading.has(host) && !restarted.has(host)) counts.set(host, average);
+    }
+  }
+
+  /** Negative if host `a` should get the next shard of this kind before host `b`. */
+  compare(kind: ShardKind, a: Target, b: Target): number {
+    const counts = this.#leaders[kind];
+    const lastIfIn = (hosts: ReadonlySet<Target>): number => Number(hosts.has(a)) - Number(hosts.has(b));
+    return lastIfIn(this.#unresponsive) || (counts.get(a) ?? 0) - (counts.get(b) ?? 0) || lastIfIn(this.#cold);
+  }
+
+  add(kind: ShardKind, host: Target): void {
+    const counts = this.#leaders[kind];
+    counts.set(host, (counts.get(host) ?? 0) + 1);
+  }
+
+  noteResult(host: Target, hasTakenOver: boolean): void {
+    if (hasTakenOver) this.#unresponsive.delete(host);
+    else this.#unresponsive.add(host);
+  }
+}

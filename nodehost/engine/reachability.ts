@@ -1,0 +1,64 @@
+/**
+ * Tracks in which directions messages pass between this host and its peers. Each host sends on connections that it
+ * opens itself, so one direction can work without the other, as when a DNS cache still holds a pod's old address.
+ */
+import { type OpError, systemCode } from "../../shared/errors.js";
+import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
+
+/** Nothing listens on the port, or the name does not exist, as for a pod that has not been created. */
+const STOPPED_CODES: readonly string[] = ["ECONNREFUSED", "ENOTFOUND"];
+/** A peer that sent something this recently is running. */
+const RECENT_MS = 3_000;
+
+/**
+ * - `connected`: messages pass in both directions.
+ * - `outboundOnly`: the peer accepts this host's connection, but has never sent a message to this process. Every host
+ *   answers the identity query of a starting replica, so this lasts only if the peer cannot connect back.
+ * - `inboundOnly`: the peer's messages arrive, but this host cannot connect to it.
+ * - `stopped`: the network reports that the peer is not running.
+ * - `silent`: nothing is known. Either the peer's machine is off, or this host is partitioned from it.
+ */
+export type PeerState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "silent";
+
+export interface ReachabilityPorts {
+  readonly env: { readonly now: () => TimeMs };
+  readonly transport: { hostAt(target: Target): HostId | undefined };
+  readonly hosts: { heardMs(target: Target): TimeMs };
+  readonly addressOf: (target: Target) => string | undefined;
+}
+
+export class Reachability {
+  readonly #ports: ReachabilityPorts;
+  readonly #senders = new Set<HostId>();
+  readonly #stopped = new Set<Target>();
+
+  constructor(ports: ReachabilityPorts) {
+    this.#ports = ports;
+  }
+
+  onMessages(from: HostId): void {
+    this.#senders.add(from);
+  }
+
+  onUnreachable(target: Target, error: OpError | undefined): void {
+    if (STOPPED_CODES.includes(systemCode(error?.cause) ?? "")) this.#stopped.add(target);
+    else this.#stopped.delete(target);
+  }
+
+  stateOf(target: Target): PeerState {
+    const { transport, hosts, env } = this.#ports;
+    const hostId = transport.hostAt(target);
+    if (hostId !== undefined) return this.#senders.has(hostId) ? "connected" : "outboundOnly";
+    if (env.now() - hosts.heardMs(target) < RECENT_MS) return "inboundOnly";
+    return this.#stopped.has(target) ? "stopped" : "silent";
+  }
+
+  /** A sentence for operators. Empty if the peer is connected or stopped. */
+  problemOf(target: Target): string {
+    const state = this.stateOf(target);
+    const peer = `peer ${this.#ports.addressOf(target) ?? target}`;
+    if (state === "outboundOnly") return `${peer} has not connected back to this process: check DNS and firewalls`;
+    if (state === "inboundOnly") return `${peer} is running, but cannot be reached from here: check DNS and firewalls`;
+    return state === "silent" ? `${peer} does not answer: check its machine, the network and the certificates` : "";
+  }
+}
