@@ -115,3 +115,25 @@ test("a replica gives up the leadership while its host still starts another, and
   assert.equal(await leaderAfterTransfer(), 1);
   await cluster.close();
 });
+
+test("a host that is steadily starting its replicas hands over only some leaders before it opens", async () => {
+  const cluster = await SimCluster.open({ hosts: 2 });
+  const { world } = cluster;
+  const slow = slowToOpen(cluster, 3_000);
+  const shardIds = Array.from({ length: 200 }, (_, at) => at + 1);
+  // Host 0 wins every election, because its election timeout is far shorter.
+  const starts = [10, 1_000].flatMap((electionTicks, at) =>
+    shardIds.map((shardId) =>
+      cluster.host(at).startApp(cluster.members(2), false, KV, { shardId, replicaId: at + 1, electionTicks }),
+    ),
+  );
+  starts.push(cluster.host(0).startApp(cluster.members(1), false, slow, { shardId: 999, replicaId: 1 }));
+  await world.until(Promise.all(starts));
+  cluster.crash(0);
+  cluster.crash(1);
+  await world.until(cluster.openHost(1, { apps: [KV] }));
+  await world.until(cluster.openHost(0, { apps: [KV, slow] }));
+  const handedOver = shardIds.filter((shardId) => cluster.host(1).getLeaderId(shardId)?.leaderId === 2).length;
+  assert.ok(handedOver > 0 && handedOver < shardIds.length / 2, `${handedOver} were handed over`);
+  await cluster.close();
+});

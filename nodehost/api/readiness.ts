@@ -15,6 +15,10 @@ import type { LogDb } from "../logdb/port.js";
 import type { Calls } from "./calls.js";
 
 const CHECK_MS = 100;
+/** With more pending replicas than this, checks are proportionally less frequent. */
+const REPLICAS_PER_CHECK = 1_000;
+/** A read wakes its shard. Thousands at once would stall the host for long enough to cause elections. */
+const READS_MAX = 256;
 /** The shortest wait for a leader, in election timeouts. An election begins within two. */
 const LEADERLESS_TIMEOUTS = 3;
 /** The wait for a problem that may be a peer's and not this host's. It outlasts the usual DNS cache of 30 s. */
@@ -53,6 +57,8 @@ export class Readiness {
   readonly #timer: TimerHandle;
   #onReady = (): void => {};
   #why = "";
+  #reads = 0;
+  #skippedChecks = 0;
 
   constructor(options: ReadinessOptions) {
     this.#options = options;
@@ -63,7 +69,9 @@ export class Readiness {
     this.whenReady = new Promise((resolve) => {
       this.#onReady = resolve;
     });
-    this.#timer = options.env.timers.every(CHECK_MS, () => this.#check());
+    this.#timer = options.env.timers.every(CHECK_MS, () => {
+      if (++this.#skippedChecks * REPLICAS_PER_CHECK >= this.#pending.size) this.#check();
+    });
     this.#check();
   }
 
@@ -78,6 +86,7 @@ export class Readiness {
   }
 
   #check(): void {
+    this.#skippedChecks = 0;
     this.#starting.clear();
     if (this.#options.engine.closed) {
       this.#timer.cancel();
@@ -148,11 +157,13 @@ export class Readiness {
     const knowsLeader = replica.serving && replica.raft.leaderId !== 0;
     for (const peer of votingPeers(replica)) this.#peers.add(peer);
     pending.contactMs = Math.max(pending.contactMs ?? nowMs, replica.leaderContactMs(nowMs));
-    if (knowsLeader && replica.config.isWitness) {
+    // A replica quiesces only when it has its leader's whole log, so an idle shard need not be woken by a read.
+    const isIdle = replica.raft.quiesced && replica.rsm.applied >= replica.raft.commit;
+    if (knowsLeader && (isIdle || replica.config.isWitness)) {
       this.#pending.delete(pending);
       return "";
     }
-    if (knowsLeader && !pending.isReading) this.#read(pending);
+    if (knowsLeader && !pending.isReading && this.#reads < READS_MAX) this.#read(pending);
     const leaderlessMs = nowMs - pending.contactMs;
     const isOverdue = leaderlessMs > LEADERLESS_TIMEOUTS * replica.electionTimeoutMs;
     if (isOverdue && leaderlessMs > this.#leaderWaitMs(replica, isIsolated)) return "";
@@ -182,8 +193,10 @@ export class Readiness {
   /** A read point completes when the replica has applied all that the leader had committed. */
   #read(pending: Pending): void {
     pending.isReading = true;
+    this.#reads += 1;
     this.#options.calls.read(pending.shardId).onSettled(({ code }) => {
       pending.isReading = false;
+      this.#reads -= 1;
       if (code === "completed") this.#pending.delete(pending);
     });
   }

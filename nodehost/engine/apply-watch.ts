@@ -26,6 +26,13 @@ const RETRY_TIMEOUTS = 10;
  */
 const SHY_MS = 60_000;
 const SHY_MS_MAX = 3_600_000;
+/**
+ * While a host is starting its replicas, only this many of its leaders look for a successor at a time. In a cold start
+ * with thousands of shards, their questions would slow the start, and the first host to open would get every leader.
+ */
+const OPENING_CASES_MAX = 32;
+/** If no replica has started for this long, the host may not open soon, and the limit above is lifted. */
+const OPENING_STALLED_MS = 5_000;
 
 interface Case {
   readonly diagnosis: Diagnosis;
@@ -44,29 +51,42 @@ export class ApplyWatch {
   readonly #shy = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
   #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
   #steps = 0;
+  #lastStartMs: TimeMs = 0;
 
   constructor(ports: TurnPorts, replicas: ReadonlyMap<ShardId, Replica>) {
     this.#ports = ports;
     this.#replicas = replicas;
   }
 
+  /** Must be called for every replica that starts. */
+  started(): void {
+    this.#lastStartMs = this.#runningMs(this.#ports.env.now());
+  }
+
   /** Called on the host's tick. `steps` counts the turns of all replicas: an idle host need not look at them. */
   tick(nowMs: TimeMs, steps: number): void {
     if (nowMs - this.#lookedMs < LOOK_MS) return;
     this.#lookedMs = nowMs;
-    if (steps !== this.#steps) {
-      this.#steps = steps;
-      for (const replica of this.#replicas.values()) {
-        if (!(isSuspect(replica, nowMs) || this.#isUnready(replica)) || this.#cases.has(replica)) continue;
-        this.#cases.set(replica, { diagnosis: new Diagnosis(), nextHandOverMs: 0 });
-      }
-    }
+    if (steps !== this.#steps || this.isOpening) this.#openCases(nowMs);
+    this.#steps = steps;
     let hasAsked = false;
     for (const [replica, open] of this.#cases) hasAsked = this.#look(replica, open, nowMs) || hasAsked;
     if (hasAsked) this.#ports.transport.flush();
   }
 
-  /** `replica` is the addressee. A damaged one does not answer, because it does no better than any other. */
+  #openCases(nowMs: TimeMs): void {
+    const isStalled = this.#runningMs(nowMs) - this.#lastStartMs >= OPENING_STALLED_MS;
+    for (const replica of this.#replicas.values()) {
+      const mayAsk = isStalled || this.#cases.size < OPENING_CASES_MAX || replica.rsm.isUnchecked === true;
+      if (!(isSuspect(replica, nowMs) || (mayAsk && this.#isUnready(replica))) || this.#cases.has(replica)) continue;
+      this.#cases.set(replica, { diagnosis: new Diagnosis(), nextHandOverMs: 0 });
+    }
+  }
+
+  /**
+   * `replica` is the addressee. A damaged one does not answer, because it does no better than any other. The caller
+   * flushes the transport, once for all questions of a frame.
+   */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
     if (!replica.serving || replica.rsm.damage !== undefined) return;
     const { env, transport } = this.#ports;
@@ -80,7 +100,6 @@ export class ApplyWatch {
       delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
       mayLead: isFit && !isShy && !this.isOpening && replica.rsm.isUnchecked !== true,
     });
-    transport.flush();
   }
 
   /** `replica` is the addressee. Indexes of another lineage belong to another log. */

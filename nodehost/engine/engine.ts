@@ -239,6 +239,7 @@ export class Engine {
         this.#broken.delete(shardId);
         this.slicer.fitInto(silenceMaxMs(replica.config.electionTicks, this.#options.rttMs));
         this.#slowDisk.expect(replica);
+        this.#applying.started();
         this.drain.started(replica);
         this.capacity.heap.started(replica);
         this.#peers.started(replica, found, isFirst);
@@ -543,6 +544,7 @@ export class Engine {
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);
     this.#applying.tick(nowMs, this.#turns.counts.steps);
-    for (const replica of this.#slowDisk.check(this.#replicas.values(), nowMs)) this.#turns.add(replica);
+    const handedOver = this.#slowDisk.check(this.#replicas.values(), this.#options.env.now());
+    for (const replica of handedOver) this.#turns.add(replica);
   }
 }

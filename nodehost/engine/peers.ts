@@ -30,11 +30,13 @@ export class Peers {
   readonly #identityCheck: IdentityCheck;
   readonly #beat: DurabilityHeartbeat;
   readonly probes: HostProbes;
+  #isInFrame = false;
+  #isFlushDue = false;
 
   constructor(options: PeersOptions) {
     this.#options = options;
     const { ports, replicas } = options;
-    const flush = (): void => ports.transport.flush();
+    const flush = (): void => this.#flush();
     const replica = (shardId: ShardId): Replica | undefined => replicas.get(shardId);
     const deliver = (from: Hello, message: Message): void =>
       this.#addressee(message)?.deliver(message, from.hostId, ports.env.now());
@@ -71,6 +73,22 @@ export class Peers {
   }
 
   onMessages(from: Hello, messages: readonly WireMessage[], nowMs: TimeMs): void {
+    this.#isInFrame = true;
+    try {
+      this.#dispatch(from, messages, nowMs);
+    } finally {
+      this.#isInFrame = false;
+    }
+    if (this.#isFlushDue) this.#flush();
+  }
+
+  /** A starting peer asks about thousands of shards. The answers to one frame share one write to the socket. */
+  #flush(): void {
+    this.#isFlushDue = this.#isInFrame;
+    if (!this.#isInFrame) this.#options.ports.transport.flush();
+  }
+
+  #dispatch(from: Hello, messages: readonly WireMessage[], nowMs: TimeMs): void {
     for (const message of messages) {
       if (message.type === HostMessageType.IdentityQuery) this.#peerDataDirs.answer(from, message);
       else if (message.type === HostMessageType.RecallResp) {
@@ -79,8 +97,10 @@ export class Peers {
       } else {
         const replica = this.#addressee(message);
         if (replica === undefined) continue;
-        if (message.type === HostMessageType.ApplyQuery) this.#options.applying.onQuery(replica, from, message);
-        else if (message.type === HostMessageType.ApplyResp) this.#options.applying.onAnswer(replica, message);
+        if (message.type === HostMessageType.ApplyQuery) {
+          this.#options.applying.onQuery(replica, from, message);
+          this.#flush();
+        } else if (message.type === HostMessageType.ApplyResp) this.#options.applying.onAnswer(replica, message);
         else if (!this.#peerDataDirs.admits(from, message)) continue;
         else if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
         else this.#options.ports.logger.warn({ from: from.hostId }, "a proposal that cannot be expanded is dropped");

@@ -10,6 +10,8 @@ import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
+/** The number of leaderships that are transferred on trial during the first slow append. */
+const FIRST_TRIALS = 16;
 
 export interface SlowDiskPorts {
   readonly rttMs: number;
@@ -22,7 +24,7 @@ export interface LedReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
   readonly config: { readonly electionTicks: number };
-  readonly raft: Pick<RaftCore, "role" | "status" | "transferLeadership" | "stepDown">;
+  readonly raft: Pick<RaftCore, "role" | "leaderId" | "status" | "transferLeadership" | "stepDown">;
 }
 
 /**
@@ -30,6 +32,10 @@ export interface LedReplica {
  * here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
  * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
  * not succeed within an election timeout, the leader steps down.
+ *
+ * That evidence can mislead: on a shared disk, a peer may have finished its write just before the disk stalled for all
+ * hosts. So only a few leaderships move at first. The others follow if one of these shards elects a leader while the
+ * append is still pending here, because votes must be durable.
  *
  * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
  * then, and so does the vote for a successor: the shard would only lose its leader.
@@ -40,8 +46,17 @@ export class SlowDisk {
   readonly #since = new Map<ShardId, TimeMs>();
   /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
   #slowAfterMs = Number.POSITIVE_INFINITY;
-  /** Age of the append at the last check. A lower age means that a new append has begun. */
-  #ageMs = 0;
+  #checkedMs: TimeMs = 0;
+  /**
+   * Age of the append, counting at most one tick per check. A busy event loop, as in a cold start with thousands of
+   * shards, learns late that a write has finished, and that delay is not the disk's.
+   */
+  #waitedMs = 0;
+  /** The replicas that began a transfer during this append. */
+  readonly #trials = new Set<LedReplica>();
+  /** Doubles with each append that uses it up, so that a disk that stays slow soon loses all its leaders. */
+  #trialsMax = FIRST_TRIALS;
+  #lastTrialMs: TimeMs = 0;
   /**
    * Hosts that were ahead of this disk when the append reached half of the tolerated age; undefined if this was not
    * checked yet.
@@ -60,19 +75,36 @@ export class SlowDisk {
   /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
   check<R extends LedReplica>(replicas: Iterable<R>, nowMs: TimeMs): R[] {
     const ageMs = this.#ports.appendAgeMs();
-    if (ageMs < this.#ageMs) this.#faster = undefined;
-    this.#ageMs = ageMs;
-    if (ageMs <= this.#slowAfterMs / 2) {
+    if (ageMs === 0 || ageMs < nowMs - this.#checkedMs) this.#beginAppend(nowMs);
+    this.#checkedMs = nowMs;
+    this.#waitedMs = Math.min(ageMs, this.#waitedMs + this.#ports.rttMs);
+    if (this.#waitedMs <= this.#slowAfterMs / 2) {
       this.#since.clear();
       return [];
     }
     const all = [...replicas];
     // After a stall of this process it is not known which hosts were ahead at half of `#slowAfterMs`. If the append
     // hangs, any host that is ahead later will do.
-    if (ageMs > HANG_FACTOR * this.#slowAfterMs) this.#faster = hostsAhead(all);
+    const hangs = ageMs > HANG_FACTOR * this.#slowAfterMs;
+    if (hangs) this.#faster = hostsAhead(all);
     else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all) : new Set();
-    if (ageMs <= this.#slowAfterMs) return [];
-    return all.filter((replica) => this.#isConcerned(replica, ageMs, nowMs));
+    if (this.#waitedMs <= this.#slowAfterMs) return [];
+    const isConfirmed = hangs || [...this.#trials].some(({ raft }) => raft.role !== "leader" && raft.leaderId !== 0);
+    return all.filter((replica) => {
+      const mayMove = isConfirmed || this.#trials.size < this.#trialsMax || this.#trials.has(replica);
+      if (!mayMove || !this.#isConcerned(replica, this.#waitedMs, nowMs)) return false;
+      this.#trials.add(replica);
+      this.#lastTrialMs = nowMs;
+      return true;
+    });
+  }
+
+  #beginAppend(nowMs: TimeMs): void {
+    this.#faster = undefined;
+    this.#waitedMs = 0;
+    if (this.#trials.size >= this.#trialsMax) this.#trialsMax *= 2;
+    if (nowMs - this.#lastTrialMs > HANG_FACTOR * this.#slowAfterMs) this.#trialsMax = FIRST_TRIALS;
+    if (this.#trials.size > 0) this.#trials.clear();
   }
 
   #electionTimeoutMs(replica: LedReplica): number {

@@ -47,7 +47,8 @@ test("the best target is an active, caught-up voter; the caller orders equal tar
 });
 
 interface FakeRaft {
-  readonly role: "leader";
+  role: "leader" | "follower";
+  leaderId: number;
   readonly calls: string[];
   status(): RaftStatus;
   transferLeadership(target: number): TransferRefusal | undefined;
@@ -60,6 +61,7 @@ function fakeReplica(given: readonly PeerStatus[], answer?: TransferRefusal): Le
   const calls: string[] = [];
   const raft: FakeRaft = {
     role: "leader",
+    leaderId: 1,
     calls,
     status: () => status(peers),
     transferLeadership(target) {
@@ -154,6 +156,33 @@ test("a host that is faster in one shard counts as faster in all of them", () =>
   const { disk, clock } = slowDisk([busy, idle]);
   ageTo(disk, clock, [busy, idle], (6 * T) / 10);
   assert.deepEqual([busy.raft.calls, idle.raft.calls], [["transfer 3"], ["transfer 3"]]);
+});
+
+test("appends that seem slow only because the event loop is busy move no leader", () => {
+  const replica = fakeReplica([peer(2, { match: AHEAD })]);
+  const { disk, clock } = slowDisk([replica]);
+  for (let startMs = 0; startMs < 30 * T; startMs += 3 * T) {
+    for (const ageMs of [0.4 * T, 1.4 * T, 2.4 * T]) {
+      clock.ageMs = ageMs;
+      disk.check([replica], startMs + ageMs);
+    }
+  }
+  assert.deepEqual(replica.raft.calls, []);
+});
+
+test("only a few leaders move until one of their shards shows that the other disks work", () => {
+  const led = Array.from({ length: 100 }, (_, shardId) => ({ ...fakeReplica([peer(2, { match: AHEAD })]), shardId }));
+  const moved = (): number => led.filter(({ raft }) => raft.calls.length > 0).length;
+  const { disk, clock } = slowDisk(led);
+  ageTo(disk, clock, led, 5 * T);
+  assert.equal(moved(), 16);
+  clock.ageMs = 0;
+  disk.check(led, 0);
+  ageTo(disk, clock, led, T);
+  assert.equal(moved(), 32, "the next append is slow too");
+  Object.assign(led[0]?.raft ?? {}, { role: "follower", leaderId: 2 });
+  ageTo(disk, clock, led, 1.1 * T);
+  assert.equal(moved(), 100);
 });
 
 test("an aborted transfer says whether the target may still take over", () => {
