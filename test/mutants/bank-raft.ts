@@ -501,4 +501,12 @@ export const RAFT: readonly Mutant[] = [
     replace: "",
     invariant: "a watch begins with old state, so a reader that changes the replica goes back in time",
   },
+  {
+    id: "unreachable-host-is-ready",
+    file: "nodehost/api/readiness.ts",
+    find: "return isIsolated || isCutOffFromLeader ?",
+    replace: "return isIsolated && isCutOffFromLeader ?",
+    invariant: "a host that is cut off from its leaders becomes ready, so a rollout costs its shards their quorum",
+    tests: ["nodehost/api/readiness-peers.test.ts"],
+  },
 ];
