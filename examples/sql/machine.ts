@@ -64,10 +64,14 @@ export class SqlMachine implements OnDiskStateMachine {
     writer.open(this.#file, { readOnly: false });
     // Commits need no flush of their own: after a crash, Drumline's log has everything since the last `sync`.
     writer.database.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL");
-    if (writer.all("SELECT 1 FROM sqlite_schema WHERE name = 'enabled'").length === 0) {
-      writer.database.exec(`BEGIN; ${this.#schema.tables};
-        CREATE TABLE IF NOT EXISTS applied AS SELECT 0 AS entry;
-        CREATE TABLE enabled (name TEXT PRIMARY KEY) WITHOUT ROWID`);
+    const hasTable = (name: string): boolean =>
+      writer.all("SELECT 1 FROM sqlite_schema WHERE name = ?", name).length > 0;
+    if (!hasTable("enabled")) {
+      writer.all("BEGIN");
+      // A database of Drumline 0.6's example has the application's tables and `applied`, and lacks only `enabled`.
+      if (!hasTable("applied"))
+        writer.database.exec(`${this.#schema.tables};\nCREATE TABLE applied AS SELECT 0 AS entry`);
+      writer.database.exec("CREATE TABLE enabled (name TEXT PRIMARY KEY) WITHOUT ROWID");
       for (const name of ["enable", ...Object.keys(this.#schema.commands)])
         writer.all("INSERT INTO enabled VALUES (?)", name);
       writer.all("COMMIT");

@@ -62,6 +62,23 @@ test("a copy moves only between two books that exist", { skip }, async (t) => {
   assert.deepEqual(changed.slice(-moves.length), [0, 0, 0, 2]);
 });
 
+test("the database of the example in 0.6 opens with its rows and its index", { skip }, async (t) => {
+  const dataDir = await tempDir();
+  const old = new (sqlite().DatabaseSync)(`${dataDir}/data.db`);
+  old.exec(`PRAGMA journal_mode = WAL;
+    CREATE TABLE books (id INTEGER PRIMARY KEY, shelf TEXT NOT NULL, copies INTEGER NOT NULL CHECK (copies >= 0)) STRICT;
+    CREATE TABLE applied AS SELECT 7 AS entry;
+    INSERT INTO books VALUES (1, 'novels', 2)`);
+  old.close();
+  const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir }])) as SqlMachine;
+  t.after(() => machine.close());
+  assert.equal(await machine.open(), 7);
+  assert.deepEqual(machine.update([{ index: 8, cmd: callOf("lend", 1) }]), [{ value: 1 }]);
+  machine.close();
+  assert.equal(await machine.open(), 8);
+  assert.equal(machine.lookup('["shelves"]'), '[{"shelf":"novels","books":1,"copies":1}]');
+});
+
 /** Returns the machine, and a function that applies one batch and returns each result as text. */
 async function openMachine(t: TestContext, schema: Schema, directory?: string) {
   const machine = new SqlMachine(schema, directory ?? (await tempDir()));
