@@ -20,7 +20,7 @@ import { wasSplit } from "../../shared/client/objects/successors.js";
 import { exportShards } from "../../shared/client/objects/transfer.js";
 import { pause } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
-import { encodeValue } from "../../shared/objects/value.js";
+import { decodeValue, encodeValue } from "../../shared/objects/value.js";
 import { Mirror } from "../kit/mirror.js";
 import type { SimObjects } from "./sim-objects.js";
 import { type SimRegistry, shardIn } from "./sim-registry.js";
@@ -32,7 +32,12 @@ const SMALL_PAGE = { objects: 12, keys: 50, logBytes: 1_500 };
 /** Two segments, each with a largest item. */
 const OVERSHOOT_BYTES = 2_000;
 
-export type FeedSituation = "reader caught up" | "reader went back" | "cursor expired" | "staged import";
+export type FeedSituation =
+  | "reader caught up"
+  | "reader went back"
+  | "cursor expired"
+  | "staged import"
+  | "backlog page";
 
 export class FeedReaders {
   readonly #objects: SimObjects;
@@ -211,6 +216,7 @@ export class FeedReaders {
       route: {
         call: (call) => {
           this.#requests += 1;
+          if (Object(decodeValue(call.args)).backlog !== undefined) this.#count("backlog page");
           return objects.send(call, this.#int(3));
         },
         watch: (...args) => registry.watch(...args),

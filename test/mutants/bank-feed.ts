@@ -31,6 +31,14 @@ const BUGS: readonly Mutant[] = [
     invariant: "after a split a mirror loses the objects of the other child",
   },
   {
+    id: "cursor-passes-its-backlog",
+    seed: ["objects", 7],
+    file: "nodehost/objects/admin/feed.ts",
+    find: "...oldestUndelivered(backlog, delivered)",
+    replace: "...oldestUndelivered(backlog, delivered), offset: backlog.end, afterKey: undefined",
+    invariant: "a reader that restarts while it catches up misses the rest of its backlog",
+  },
+  {
     id: "listing-drops-further-rows",
     seed: ["objects", 7],
     file: PAGE,

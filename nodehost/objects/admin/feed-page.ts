@@ -8,6 +8,7 @@
  */
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
+import { type BacklogAnswer, type BacklogPart, FEED_PAGE_BYTES } from "../../../shared/objects/feed-backlog.js";
 import {
   type EncodedChange,
   type EncodedRow,
@@ -33,12 +34,13 @@ import type { Listing, Progress } from "./feed-position.js";
 import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from "./timer-transfer.js";
 
 /** A page ends at the first of these, so that it holds the event loop for only a few milliseconds. */
-export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: 512 * 1024, logBytes: 256 * 1024 } as const;
+export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
 /** The parts of an object are its collections and its timers. No collection has this name. */
 const TIMERS = "";
 const SCANNED_KEYS = 256;
 
 type ObjectName = Pick<Stored, "type" | "key">;
+type Item = Omit<ChangeItem, "end">;
 
 /** The changes of one existing object. An undefined value stands for a deleted row or timer. */
 interface Draft {
@@ -54,12 +56,27 @@ export class FeedPage {
   readonly #request: ChangesRequest;
   readonly #drafts = new Map<string, Draft>();
   readonly #removed = new Map<string, ObjectName>();
-  #bytes = 0;
+  #bytesMax: number;
+  #stateBytes = 0;
+  /** Includes timers. */
+  #rowBytes = 0;
   #keys = 0;
 
   constructor(machine: ShardMachine, request: ChangesRequest) {
     this.#machine = machine;
     this.#request = request;
+    this.#bytesMax = FEED_PAGE.bytes * (request.scale ?? 1);
+  }
+
+  /** Adds as many items of a reader's backlog as fit. Returns undefined if that completes the backlog. */
+  addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
+    for (const [count, item] of items.entries()) {
+      if (!this.wants(item)) continue;
+      if (!this.#hasSpaceFor(item)) return { count, afterKey: item.afterKey };
+      const afterKey = this.#addItem(item, item.afterKey);
+      if (afterKey !== undefined) return { count, afterKey };
+    }
+    return restOffset === end ? undefined : { count: items.length, afterKey: undefined };
   }
 
   /** The log comes first, so that a long listing does not let the reader fall out of it. */
@@ -69,17 +86,18 @@ export class FeedPage {
     for (const item of log.itemsFrom(offset)) {
       if (offset - from.offset >= FEED_PAGE.logBytes) return { offset, afterKey, listing };
       if (this.wants(item)) {
-        const addsNothing = item.kind === ItemKind.State && this.#drafts.has(objectOf(item));
-        if (this.#isFull && !addsNothing) return { offset, afterKey, listing };
+        if (!this.#hasSpaceFor(item)) return { offset, afterKey, listing };
         afterKey = this.#addItem(item, afterKey);
         if (afterKey !== undefined) return { offset, afterKey, listing };
       }
       [offset, afterKey] = [item.end, undefined];
     }
+    // The listing has its own byte budget, because objects that change constantly could fill every page.
+    [this.#bytesMax, this.#stateBytes, this.#rowBytes] = [FEED_PAGE.bytes, 0, 0];
     return { offset, afterKey, listing: listing && this.#list(listing) };
   }
 
-  wants({ kind, type, key }: ChangeItem): boolean {
+  wants({ kind, type, key }: Item): boolean {
     const { firstSlot, lastSlot, asRecords } = this.#request;
     if (!this.#wantsType(type) || (kind === ItemKind.Timers && !asRecords)) return false;
     const slot = slotOf(key);
@@ -99,7 +117,17 @@ export class FeedPage {
 
   get #isFull(): boolean {
     const objects = this.#drafts.size + this.#removed.size;
-    return objects >= FEED_PAGE.objects || this.#keys >= FEED_PAGE.keys || this.#bytes >= FEED_PAGE.bytes;
+    return objects >= FEED_PAGE.objects || this.#isFullOfRows || this.#stateBytes + this.#rowBytes >= this.#bytesMax;
+  }
+
+  /** Until then, a full page still takes rows of the objects that it has. Another page would repeat their states. */
+  get #isFullOfRows(): boolean {
+    return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
+  }
+
+  #hasSpaceFor(item: Item): boolean {
+    if (!this.#isFull) return true;
+    return this.#drafts.has(objectOf(item)) && (item.kind === ItemKind.State || !this.#isFullOfRows);
   }
 
   #wantsType(type: string): boolean {
@@ -107,7 +135,7 @@ export class FeedPage {
   }
 
   /** Returns the last delivered key if the page has no space for the whole item. */
-  #addItem(item: ChangeItem, afterKey: string | undefined): string | undefined {
+  #addItem(item: Item, afterKey: string | undefined): string | undefined {
     const { kind, name, keys } = item;
     const draft = this.#draftOf(item);
     if (draft === undefined) {
@@ -142,7 +170,7 @@ export class FeedPage {
     const names = draft.stored.refs?.collections.map(({ name }) => name).sort() ?? [];
     const parts = (this.#request.asRecords ? [TIMERS, ...names] : names).filter((part) => part >= (first ?? ""));
     for (const part of parts) {
-      if (this.#isFull && part !== parts[0]) return { type, key, part };
+      if (this.#isFullOfRows && part !== parts[0]) return { type, key, part };
       const afterKey = this.#addPart(draft, part, part === first ? firstKey : undefined);
       if (afterKey !== undefined) return { type, key, part, afterKey };
     }
@@ -154,8 +182,7 @@ export class FeedPage {
     const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
     if (stored === undefined) return known;
     const state = encodeWith(stored.state, "state", EXACT);
-    // Otherwise each page of an object with a large state would have only one of its rows.
-    if (this.#drafts.size > 0) this.#bytes += state.length + stored.key.length;
+    this.#stateBytes += state.length + stored.key.length;
     const draft = { stored, state, reset: false, collections: new Map(), timers: new Map() };
     this.#drafts.set(objectOf(object), draft);
     return draft;
@@ -194,11 +221,11 @@ export class FeedPage {
     const rows = collections.get(part)?.rows;
     let last: string | undefined;
     for (const key of keys) {
-      if (last !== undefined && this.#isFull) return last;
+      if (last !== undefined && this.#isFullOfRows) return last;
       last = key;
       if ((rows ?? timers).has(key)) continue;
       this.#keys += 1;
-      this.#bytes += 3 * key.length;
+      this.#rowBytes += 3 * key.length;
       if (rows !== undefined) rows.set(key, this.#readRow(stored, part, key));
       else if (key !== EXPIRY_LABEL) timers.set(key, this.#readTimer(stored, key));
     }
@@ -210,7 +237,7 @@ export class FeedPage {
     const text = head && this.#machine.data.row(head.id, key);
     if (text === undefined) return undefined;
     const row = [decodeRowKey(key), bytesOfRow(valueOfRow(text)), versionOfRow(text, baseVersionOf(stored))] as const;
-    this.#bytes += sizeOfRow(row);
+    this.#rowBytes += sizeOfRow(row);
     return row;
   }
 
@@ -220,7 +247,7 @@ export class FeedPage {
     const task = this.#machine.tasks.timerOf(incarnation, label);
     const found = task === undefined ? this.#machine.data.timers.get(incarnation, label) : timerOfTask(task);
     const timer = found && encodedTimer(found, stored);
-    if (timer !== undefined) this.#bytes += sizeOfTimer(timer);
+    if (timer !== undefined) this.#rowBytes += sizeOfTimer(timer);
     return timer;
   }
 

@@ -3,6 +3,12 @@ import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ChangesPage, ChangesRequest } from "../../../shared/objects/changes.js";
+import {
+  type BacklogAnswer,
+  type BacklogPart,
+  LatestItems,
+  type PendingItem,
+} from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
@@ -13,7 +19,10 @@ import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica
 import { changeLogEntry } from "../state/change-log.js";
 import type { ShardMachine } from "../state/machine.js";
 import { FEED_PAGE, FeedPage } from "./feed-page.js";
-import { checkPosition, decodePosition, encodePosition } from "./feed-position.js";
+import { checkPosition, decodePosition, encodePosition, type Position, type Progress } from "./feed-position.js";
+
+type ChangeLog = NonNullable<ShardMachine["changeLog"]>;
+type ObjectName = Pick<PendingItem, "type" | "key">;
 
 interface Request {
   readonly replica: ReplicaPort;
@@ -45,17 +54,65 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   }
   const from = decodePosition(request.position);
   const page = new FeedPage(machine, request);
-  checkPosition(from, logOf(replica), source);
-  await Promise.all(prefetch(replica, page, from.offset));
+  const { scanFrom, backlog } = request;
+  const inLog = positionInLog(from, scanFrom ?? backlog?.end);
+  checkPosition(inLog, logOf(replica), source);
+  if (scanFrom !== undefined) {
+    const log = logOf(replica);
+    // The new position has the present checksum, so the next request notices if these items are of another history.
+    return {
+      changes: [],
+      position: encodePosition(log, source, from),
+      isAtEnd: false,
+      scanned: scan(log, page, inLog),
+    };
+  }
+  await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
   // Only the listing yields to calls. A reader of the log that did so would fall out of it under load.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
   const log = logOf(replica);
-  checkPosition(from, log, source);
-  const next = page.fill(log, from);
+  checkPosition(inLog, log, source);
+  const delivered = backlog && page.addBacklog(backlog);
+  if (backlog !== undefined && delivered !== undefined) {
+    const position = encodePosition(log, source, { ...from, ...oldestUndelivered(backlog, delivered) });
+    return { changes: page.changes(), position, isAtEnd: false, delivered };
+  }
+  const next = page.fill(log, inLog);
   const isAtEnd = next.offset === log.end && next.listing === undefined;
-  return { changes: page.changes(), position: encodePosition(log, source, next), isAtEnd };
+  const unread = next.offset < log.end && { unread: { from: next.offset, to: log.end } };
+  return { changes: page.changes(), position: encodePosition(log, source, next), isAtEnd, ...unread };
+}
+
+/** A reader with a backlog has the items before `offset`, so it can continue even if those were trimmed. */
+function positionInLog(position: Position, offset = position.offset): Position {
+  if (offset < position.offset || offset > position.seen) throw invalid("the backlog does not belong to this position");
+  return offset === position.offset ? position : { ...position, offset, afterKey: undefined };
+}
+
+function scan(log: ChangeLog, page: FeedPage, from: Progress): NonNullable<BacklogAnswer["scanned"]> {
+  const latest = new LatestItems();
+  let { offset, afterKey } = from;
+  for (const { end, kind, type, key, name, keys } of log.itemsFrom(offset)) {
+    const item = { offset, kind, type, key, name, keys };
+    if (page.wants(item)) latest.add(afterKey === undefined ? item : { ...item, afterKey });
+    [offset, afterKey] = [end, undefined];
+    if (offset - from.offset >= FEED_PAGE.logBytes || latest.size >= FEED_PAGE.keys) break;
+  }
+  return { items: latest.inLogOrder(), end: offset };
+}
+
+/** Where a reader must continue if it loses its backlog. */
+function oldestUndelivered(
+  { items, restOffset, end }: BacklogPart,
+  delivered: NonNullable<BacklogAnswer["delivered"]>,
+): Omit<Progress, "listing"> {
+  let oldest: Omit<Progress, "listing"> = { offset: Math.min(restOffset, end), afterKey: undefined };
+  for (const [at, { offset, afterKey }] of items.slice(delivered.count).entries()) {
+    if (offset < oldest.offset) oldest = { offset, afterKey: at === 0 ? delivered.afterKey : afterKey };
+  }
+  return oldest;
 }
 
 /**
@@ -70,7 +127,7 @@ export function watchChanges(replica: ReplicaPort, position: Uint8Array, options
   }, options);
 }
 
-function logOf({ machine, shardId }: ReplicaPort): NonNullable<ShardMachine["changeLog"]> {
+function logOf({ machine, shardId }: ReplicaPort): ChangeLog {
   if (machine.changeLog !== undefined) return machine.changeLog;
   const ways = "turn it on with changeLog: true of open, or with drumline keyspace change NAME --change-log";
   throw new OpError("DL_ERR_NO_CHANGE_LOG", `shard ${shardId} has none: ${ways}`);
@@ -85,14 +142,20 @@ function checkTypes(machine: ShardMachine, types: readonly string[] = []): void 
   );
 }
 
+function* wantedItems(log: ChangeLog, page: FeedPage, offset: number): Iterable<ObjectName> {
+  for (const item of log.itemsFrom(offset)) {
+    if (item.end - offset > FEED_PAGE.logBytes) return;
+    if (page.wants(item)) yield item;
+  }
+}
+
 /** The objects of a reader that is far behind are cold, and a read that waits for the disk would stall the host. */
-function prefetch(replica: ReplicaPort, page: FeedPage, offset: number): Promise<void>[] {
+function prefetch(replica: ReplicaPort, items: Iterable<ObjectName>): Promise<void>[] {
   const { objects } = replica.machine.data.tables;
   const reads: Promise<void>[] = [];
   let wanted = 0;
-  for (const item of logOf(replica).itemsFrom(offset)) {
-    if (wanted === FEED_PAGE.objects || item.end - offset > FEED_PAGE.logBytes) break;
-    if (!page.wants(item)) continue;
+  for (const item of items) {
+    if (wanted === FEED_PAGE.objects) break;
     wanted += 1;
     const read = objects.prefetch(item.type, item.key);
     if (read !== undefined) reads.push(read);

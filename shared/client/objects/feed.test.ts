@@ -167,14 +167,16 @@ test("the form of a cursor stays", () => {
   for (const at of position.keys()) assert.throws(() => decodePosition(position.subarray(0, at)), INVALID);
 });
 
-test("a shard that a restore has deleted gives an error after which the reader tries again", async () => {
-  const gone = new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
-  const port = {
-    route: { call: () => Promise.reject(gone), watch: () => assert.fail() },
-    successors: () => Promise.reject(gone),
-    closed: new AbortController().signal,
-    shards: async () => [{ shardId: 1, firstSlot: 0, lastSlot: 1 }],
-    now: () => 0,
-  };
-  await assert.rejects(new Feed(port, {}, false).batches().next(), { retryable: true, cause: gone });
-});
+for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as const) {
+  test(`after ${code}, as in a restore, the reader gets an error after which it tries again`, async () => {
+    const gone = new OpError(code, "shard 1");
+    const port = {
+      route: { call: () => Promise.reject(gone), watch: () => assert.fail() },
+      successors: () => Promise.reject(gone),
+      closed: new AbortController().signal,
+      shards: async () => [{ shardId: 1, firstSlot: 0, lastSlot: 1 }],
+      now: () => 0,
+    };
+    await assert.rejects(new Feed(port, {}, false).batches().next(), { retryable: true, cause: gone });
+  });
+}

@@ -3,11 +3,11 @@
  * as fit. The client keeps all positions, so hosts keep nothing for a reader.
  *
  * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader has
- * asked for the batch, and at most once for it. Watches only wake an idle feed: no change depends on them.
+ * asked for the batch, and gives it one page at most. Watches only wake an idle feed: no change depends on them.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
-import { hasReason, isOpError, OpError } from "../../errors.js";
+import { type ErrorCode, hasReason, isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { isBytes } from "../../kinds.js";
 import type {
@@ -28,12 +28,15 @@ import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import type { DataRoute } from "./data-calls.js";
 import { decodeCursor, encodeCursor, type Positions } from "./feed-cursor.js";
+import { ShardFeed } from "./shard-feed.js";
 import type { Successors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 
 const SHARDS_AT_ONCE = 16;
 /** A batch of this size asks no further shards. */
 const BATCH_BYTES = 1024 * 1024;
+/** The heap that the backlogs of all shards may take together. A longer backlog is delivered in several rounds. */
+const BACKLOG_BYTES = 48 * 1024 * 1024;
 /** A reader that has caught up asks all shards again only after this time, so that their changes share requests. */
 const PAUSE_MS = { least: 50, perShard: 2 };
 /** An idle feed checks this often whether its keyspace has other shards, which needs no request. */
@@ -98,6 +101,7 @@ export class Feed {
   readonly #asRecords: boolean;
   readonly #positions: Positions;
   readonly #lastPages = new Map<ShardId, LastPage>();
+  readonly #shardFeeds = new Map<ShardId, ShardFeed>();
   readonly #ended = new AbortController();
   readonly #watched = new Set<ShardId>();
   /** Aborts when a watch ends. */
@@ -139,10 +143,7 @@ export class Feed {
       }
     } catch (error) {
       if (signal.aborted) return;
-      if (!isOpError(error) || error.code !== "DL_ERR_SHARD_NOT_FOUND") throw explainOldHost(error);
-      // The reader has named no shard. Its next loop finds the shards that have taken this one's place.
-      const detail = "a shard of the keyspace is gone, as during a restore; start again with the last cursor";
-      throw new OpError("DL_ERR_SHARD_NOT_READY", detail, { cause: error });
+      throw explainToReader(error);
     } finally {
       end();
       for (const reason of reasons) reason?.removeEventListener("abort", end);
@@ -175,7 +176,9 @@ export class Feed {
     const pages = this.#shards.map(({ shardId }) => this.#lastPages.get(shardId));
     const isAtEnd = pages.every((page) => page?.isAtEnd === true);
     const caughtUp = isAtEnd && pages.every((page) => page?.batch === batch);
-    const mark = { fromMs: Math.min(...pages.map((page) => page?.askedMs ?? 0)), toMs: this.#port.now() };
+    const toMs = this.#port.now();
+    // The clock may have been set back since a shard was asked.
+    const mark = { fromMs: Math.min(toMs, ...pages.map((page) => page?.askedMs ?? 0)), toMs };
     const cursor = encodeCursor(this.#positions, this.#options.types);
     return { changes, cursor, caughtUp, ...(this.#asRecords && isAtEnd && { mark }) };
   }
@@ -190,18 +193,31 @@ export class Feed {
   }
 
   /** Resolves to the size of the page, or to 0 when the shard was split and its successors are known. */
-  async #readPage({ shardId, firstSlot, lastSlot }: FeedShard, changes: RecordChange[]): Promise<number> {
-    const [askedMs, position] = [this.#port.now(), this.#positions.get(firstSlot)];
-    const request = { position, firstSlot, lastSlot, types: this.#options.types, asRecords: this.#asRecords };
-    const answer = await this.#port.route
-      .call(operationCall(shardId, "changes", request), this.#ended.signal)
+  async #readPage(shard: FeedShard, changes: RecordChange[]): Promise<number> {
+    const { shardId, firstSlot } = shard;
+    const askedMs = this.#port.now();
+    const feed = this.#shardFeeds.get(shardId) ?? this.#openShard(shard);
+    const page = await feed
+      .read(this.#positions.get(firstSlot), BACKLOG_BYTES / this.#shards.length)
       .catch(async (error: unknown) => void (await this.#port.successors(shardId, error)));
-    if (answer === undefined) return 0;
-    const page = decodeValue(answer.value) as ChangesPage<EncodedChange>;
+    if (page === undefined) return 0;
     for (const change of page.changes) changes.push(decodeChange(change));
     this.#positions.set(firstSlot, page.position);
     this.#lastPages.set(shardId, { batch: this.#batch, askedMs, isAtEnd: page.isAtEnd });
-    return answer.value.length;
+    return page.bytes;
+  }
+
+  #openShard({ shardId, firstSlot, lastSlot }: FeedShard): ShardFeed {
+    const feed = new ShardFeed(async (fields) => {
+      const request = { ...fields, firstSlot, lastSlot, types: this.#options.types, asRecords: this.#asRecords };
+      const { value } = await this.#port.route.call(operationCall(shardId, "changes", request), this.#ended.signal);
+      return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
+    });
+    // A new shard may be the child of a split, which starts from the parent's position without the parent's backlog.
+    const present = new Set(this.#shards.map((shard) => shard.shardId));
+    for (const known of this.#shardFeeds.keys()) if (!present.has(known)) this.#shardFeeds.delete(known);
+    this.#shardFeeds.set(shardId, feed);
+    return feed;
   }
 
   async #pause(startMs: number): Promise<void> {
@@ -260,6 +276,18 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
     types: types?.map((type) => (typeof type === "string" ? type : type.name)),
     signal,
   };
+}
+
+/** These errors end when the client has found the new shards. The reader's next loop then checks its cursor there. */
+const REPLACED: Partial<Record<ErrorCode, string>> = {
+  DL_ERR_SHARD_NOT_FOUND: "a shard of the keyspace is gone, as during a restore",
+  DL_ERR_DEPLOYMENT_MISMATCH: "another deployment now answers at the client's addresses",
+};
+
+function explainToReader(error: unknown): unknown {
+  const cause = isOpError(error) ? REPLACED[error.code] : undefined;
+  if (cause === undefined) return explainOldHost(error);
+  return new OpError("DL_ERR_SHARD_NOT_READY", `${cause}; start again with the last cursor`, { cause: error });
 }
 
 /** A host before 0.7 knows neither operation of the change log. */

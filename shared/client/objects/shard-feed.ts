@@ -1,0 +1,141 @@
+/**
+ * Reads the pages of one shard for one loop of the change feed. When a page does not reach the end of the log, it first
+ * collects the backlog: the items that remain, without repetitions. It then asks for their values.
+ *
+ * Invariants: the items of each object are delivered in log order. Each page begins with the oldest item, so the position
+ * advances. The position never passes an undelivered item, so the backlog can be dropped at any time.
+ */
+import type { ChangesPage, ChangesRequest } from "../../objects/changes.js";
+import {
+  type BacklogAnswer,
+  type BacklogPart,
+  type BacklogRequest,
+  FEED_PAGE_BYTES,
+  FEED_PAGE_SCALE_MAX,
+  LatestItems,
+  type LogRange,
+  type PendingItem,
+} from "../../objects/feed-backlog.js";
+import type { EncodedChange } from "../../objects/operations.js";
+
+/** The limits of one request. Within them, it has twice as many items as the previous page delivered. */
+const PART = { itemsMin: 64, itemsMax: 2_000, chars: 128 * 1024 };
+/** Approximate size of the fields that every change repeats besides its state. */
+const CHANGE_BYTES = 64;
+
+export type SizedPage = ChangesPage<EncodedChange> & { readonly bytes: number };
+export type RequestPage = (request: BacklogRequest & Pick<ChangesRequest, "position">) => Promise<SizedPage>;
+
+export class ShardFeed {
+  readonly #request: RequestPage;
+  #unread: LogRange | undefined;
+  #backlog: Backlog | undefined;
+  #scale = 1;
+
+  constructor(request: RequestPage) {
+    this.#request = request;
+  }
+
+  /** `from` is the position of the previous page. `backlogBytesMax` bounds the heap that a new backlog takes. */
+  async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedPage> {
+    let position = from;
+    if (this.#unread !== undefined) {
+      const latest = new LatestItems();
+      let end = this.#unread.from;
+      // The range is fixed, so an object that changes constantly cannot postpone its own delivery.
+      while (end < this.#unread.to && latest.bytes < backlogBytesMax) {
+        const page = await this.#request({ position, scanFrom: end });
+        if (page.scanned === undefined) return this.#endBacklog(page);
+        for (const item of page.scanned.items) latest.add(item);
+        [position, end] = [page.position, page.scanned.end];
+      }
+      [this.#unread, this.#backlog] = [undefined, new Backlog(latest.inLogOrder(), end)];
+    }
+    const page = await this.#request({ position, backlog: this.#backlog?.nextPart(), scale: this.#scale });
+    if (page.delivered === undefined) return this.#endBacklog(page);
+    this.#backlog?.remove(page.delivered);
+    if (isMostlyStates(page)) this.#backlog?.groupByObject();
+    return page;
+  }
+
+  /**
+   * A mark needs one page with everything that is outstanding. So pages grow if writers have filled another page while
+   * a backlog was delivered, and shrink again when most of their space is unused.
+   */
+  #endBacklog(page: SizedPage): SizedPage {
+    if (this.#backlog !== undefined && page.unread !== undefined) {
+      this.#scale = Math.min(2 * this.#scale, FEED_PAGE_SCALE_MAX);
+    } else if (page.bytes < (this.#scale * FEED_PAGE_BYTES) / 4) this.#scale = Math.ceil(this.#scale / 2);
+    [this.#unread, this.#backlog] = [page.unread, undefined];
+    return page;
+  }
+}
+
+function isMostlyStates({ changes, bytes }: SizedPage): boolean {
+  return (
+    changes.reduce((sum, change) => sum + CHANGE_BYTES + (change.removed ? 0 : change.state.length), 0) > bytes / 2
+  );
+}
+
+interface Entry {
+  item: PendingItem;
+  /** The next item of the same object. Only set after `groupByObject`. */
+  next: Entry | undefined;
+}
+
+class Backlog {
+  /** In log order. */
+  readonly #entries: Set<Entry>;
+  readonly #end: number;
+  #requested: readonly Entry[] = [];
+  #partItems = PART.itemsMax;
+  #isGrouped = false;
+
+  constructor(items: readonly PendingItem[], end: number) {
+    this.#entries = new Set(items.map((item) => ({ item, next: undefined })));
+    this.#end = end;
+  }
+
+  /**
+   * Every change repeats the state of its object, so large states call for delivering an object's rows together.
+   * Otherwise log order is better, because a reader that restarts then repeats nothing.
+   */
+  groupByObject(): void {
+    if (this.#isGrouped) return;
+    this.#isGrouped = true;
+    const lastEntries = new Map<string, Entry>();
+    for (const entry of this.#entries) {
+      const object = `${entry.item.type} ${entry.item.key}`;
+      const previous = lastEntries.get(object);
+      if (previous !== undefined) previous.next = entry;
+      lastEntries.set(object, entry);
+    }
+  }
+
+  nextPart(): BacklogPart {
+    const part = new Set<Entry>();
+    let [chars, restOffset] = [0, this.#end];
+    const hasSpace = (): boolean => part.size < this.#partItems && chars < PART.chars;
+    for (const oldest of this.#entries) {
+      if (part.has(oldest)) continue;
+      if (!hasSpace()) {
+        restOffset = oldest.item.offset;
+        break;
+      }
+      for (let entry: Entry | undefined = oldest; entry !== undefined && hasSpace(); entry = entry.next) {
+        const { type, key, name, keys } = entry.item;
+        part.add(entry);
+        chars += keys.reduce((sum, row) => sum + row.length + 2, type.length + key.length + name.length);
+      }
+    }
+    this.#requested = [...part];
+    return { items: this.#requested.map(({ item }) => item), restOffset, end: this.#end };
+  }
+
+  remove({ count, afterKey }: NonNullable<BacklogAnswer["delivered"]>): void {
+    for (const entry of this.#requested.slice(0, count)) this.#entries.delete(entry);
+    const unfinished = this.#requested[count];
+    if (unfinished !== undefined) unfinished.item = { ...unfinished.item, afterKey };
+    this.#partItems = Math.max(PART.itemsMin, Math.min(2 * count, PART.itemsMax));
+  }
+}
