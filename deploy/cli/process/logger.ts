@@ -20,9 +20,9 @@ export function readable(output: Pick<Output, "paint">, line: string): string {
   );
   const word = String(level).toUpperCase().padEnd(5);
   const colour = level === "error" ? "red" : level === "warn" ? "yellow" : "gray";
-  const clock = String(time).slice(11, 23);
   const text = escaped(String(msg));
-  return `${clock} ${output.paint(colour, word)} ${text}${rest.length === 0 ? "" : ` (${rest.join(", ")})`}\n`;
+  // The time keeps its date and zone, so that it can be pasted into a flag such as --at.
+  return `${String(time)} ${output.paint(colour, word)} ${text}${rest.length === 0 ? "" : ` (${rest.join(", ")})`}\n`;
 }
 
 interface LogLine {

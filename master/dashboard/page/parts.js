@@ -109,7 +109,11 @@ export const ago = (ms) => (ms < 1_500 ? "just now" : `${duration(ms)} ago`);
 /** A time relative to the masters' clock. The tooltip contains the exact time. */
 export function when(atMs, { wallClockMs }) {
   const exact = new Date(atMs);
-  return h("time", { datetime: exact.toISOString(), title: exact.toLocaleString() }, ago(wallClockMs - atMs));
+  return h(
+    "time",
+    { datetime: exact.toISOString(), title: `${exact.toLocaleString()} (${exact.toISOString()})` },
+    ago(wallClockMs - atMs),
+  );
 }
 
 export const hostLink = (hostId, names) => h("a", { href: `#/host/${hostId}` }, names[hostId] ?? hostId.slice(0, 8));
