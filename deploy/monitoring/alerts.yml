@@ -1,23 +1,26 @@
 # No rule depends on the name of a job.
 #
+# Several deployments can share a Prometheus: give all targets of each the same label `deployment`, `namespace`, or both.
+# Every aggregation and every `on` must keep these two labels, or a healthy deployment hides a broken one.
+#
 # One scrape without the symptom resets `for`, as when a process restarts or freezes, or another master takes the lead. So
 # rules bridge such gaps with max_over_time. Those that must end with their fault count its time in a subquery instead,
 # in steps of 15 s.
 groups:
   - name: drumline
     rules:
-      # While no master leads and hears, the hosts tell. The last part is for shards that keep losing their leader: it holds
-      # after 3 of 15 minutes.
+      # While no leading master is connected to NATS, the hosts' metric is used. The last part is for shards that keep losing
+      # their leader: it holds after 3 of 15 minutes.
       - alert: DrumlineShardsUnavailable
         expr: >-
-          sum(drumline_master_shards_unavailable) > 0
+          sum by (namespace, deployment) (drumline_master_shards_unavailable) > 0
           or (
-            max(drumline_replicas_leaderless) > 0
-            unless on () (drumline_master_leading == 1 unless drumline_master_bus_connected == 0)
+            max by (namespace, deployment) (drumline_replicas_leaderless) > 0
+            unless on (namespace, deployment) (drumline_master_leading == 1 unless drumline_master_bus_connected == 0)
           )
           or (
-            max(max_over_time(drumline_master_shards_unavailable[1m])) > 0
-            and count_over_time((sum(drumline_master_shards_unavailable) > 0)[15m:15s]) >= 3 * 4
+            max by (namespace, deployment) (max_over_time(drumline_master_shards_unavailable[1m])) > 0
+            and count_over_time((sum by (namespace, deployment) (drumline_master_shards_unavailable) > 0)[15m:15s]) >= 3 * 4
           )
         for: 1m
         labels: { severity: page }
@@ -25,35 +28,42 @@ groups:
           summary: "At least {{ $value }} shards have no leader or no quorum"
           runbook: "RUNBOOK.md#shards-are-unavailable"
       - alert: DrumlineShardsRefuseWrites
-        expr: sum(max_over_time(drumline_master_shards_refusing_writes[1m])) > 0
+        expr: sum by (namespace, deployment) (max_over_time(drumline_master_shards_refusing_writes[1m])) > 0
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} shards refuse writes, because a log, a disk, a heap or memory is full"
           runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineRoomShort
-        expr: max(max_over_time(drumline_master_room_short[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_room_short[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "Disks or heaps have no room to repair the loss of one machine"
+          summary: "Disks or heaps lack the free space to repair the loss of one machine"
           runbook: "RUNBOOK.md#room-is-short"
       - alert: DrumlineDisksNearlyFull
-        expr: max(max_over_time(drumline_master_disks_nearly_full[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_disks_nearly_full[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "The disks of {{ $value }} hosts are nearly full"
           runbook: "RUNBOOK.md#room-is-short"
       - alert: DrumlineShardsNotSpread
-        expr: max(max_over_time(drumline_master_shards_not_spread[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_not_spread[5m])) > 0
         for: 1h
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} shards have more voters in one zone or on one machine than necessary"
           runbook: "RUNBOOK.md#shards-are-not-spread"
+      # absent() cannot group, so a labelled deployment that has vanished counts as having no leader for one day.
       - alert: DrumlineNoMasterLeads
-        expr: sum(drumline_master_leading) < 1 or absent(drumline_master_leading)
+        expr: >-
+          (
+            sum by (namespace, deployment) (drumline_master_leading)
+            or 0 * count by (namespace, deployment) (last_over_time(drumline_master_leading{namespace!=""}[1d]))
+            or 0 * count by (namespace, deployment) (last_over_time(drumline_master_leading{deployment!=""}[1d]))
+          ) < 1
+          or on () absent(drumline_master_leading)
         for: 2m
         labels: { severity: page }
         annotations:
@@ -66,52 +76,57 @@ groups:
           (
             count_over_time((up == 0)[1h:15s]) >= 5 * 4
             and min_over_time(up[1m]) == 0
-            and on (job, instance) last_over_time(drumline_master_term[1d])
+            and on (namespace, deployment, job, instance) last_over_time(drumline_master_term[1d])
           )
-          or on () (
-            max(max_over_time(drumline_master_masters_away[1m])) > 0
-            and count_over_time((sum(drumline_master_masters_away) > 0)[1h:15s]) >= 5 * 4
+          or on (namespace, deployment) (
+            max by (namespace, deployment) (max_over_time(drumline_master_masters_away[1m])) > 0
+            and count_over_time((sum by (namespace, deployment) (drumline_master_masters_away) > 0)[1h:15s]) >= 5 * 4
           )
         labels: { severity: ticket }
         annotations:
           summary: "{{ with $labels.instance }}Master {{ . }}{{ else }}A master{{ end }} does not answer"
           runbook: "RUNBOOK.md#a-master-is-gone"
       - alert: DrumlineNothingIsRepaired
-        expr: max_over_time((sum(drumline_master_leading) - sum(drumline_master_planning))[5m:15s]) > 0
+        expr: >-
+          max_over_time((
+            sum by (namespace, deployment) (drumline_master_leading) - sum by (namespace, deployment) (drumline_master_planning)
+          )[5m:15s]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "The masters only observe, or are paused"
           runbook: "RUNBOOK.md#nothing-is-repaired"
       - alert: DrumlineShardsBelowStrength
-        expr: max(max_over_time(drumline_master_shards_unhealthy[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_unhealthy[5m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} shards have been below strength for half an hour"
+          summary: "{{ $value }} shards have been under-replicated for half an hour"
           runbook: "RUNBOOK.md#shards-stay-below-strength"
       # Only masters end a split, and hosts tell of it while no master leads. Masters do while the shard has no leader.
       - alert: DrumlineShardFrozen
-        expr: max(drumline_object_frozen_seconds) > 60 or max(drumline_master_split_open_seconds) > 60
+        expr: >-
+          max by (namespace, deployment) (drumline_object_frozen_seconds) > 60
+          or max by (namespace, deployment) (drumline_master_split_open_seconds) > 60
         labels: { severity: page }
         annotations:
           summary: "A split has lasted {{ $value | humanizeDuration }}, and the objects of its shard may not answer"
           runbook: "RUNBOOK.md#a-shard-stays-frozen"
       - alert: DrumlineSplitsFailing
-        expr: max(max_over_time(drumline_master_split_failures[2m])) >= 3
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_split_failures[2m])) >= 3
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} splits of one keyspace were aborted in a row"
           runbook: "RUNBOOK.md#splits-keep-failing"
       - alert: DrumlineShardsLarge
-        expr: max(max_over_time(drumline_master_shards_large[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_large[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} shards should be split before their pause grows further"
           runbook: "RUNBOOK.md#a-shard-is-large"
       - alert: DrumlineShardsOversized
-        expr: max(max_over_time(drumline_master_shards_oversized[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_oversized[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -127,33 +142,33 @@ groups:
       # It fires after 10 of 60 minutes.
       - alert: DrumlineHostAway
         expr: >-
-          max(max_over_time(drumline_master_hosts_away[1m])) > 0
-          and count_over_time((sum(drumline_master_hosts_away) > 0)[1h:15s]) >= 10 * 4
+          max by (namespace, deployment) (max_over_time(drumline_master_hosts_away[1m])) > 0
+          and count_over_time((sum by (namespace, deployment) (drumline_master_hosts_away) > 0)[1h:15s]) >= 10 * 4
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} hosts are down, unreachable for their peers, or on a wrong data directory"
           runbook: "RUNBOOK.md#a-host-is-down"
       # The masters have already judged these over time.
       - alert: DrumlineHostFailing
-        expr: max(max_over_time(drumline_master_hosts_failing[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_hosts_failing[5m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} hosts keep crashing, freezing or losing their links"
           runbook: "RUNBOOK.md#a-host-keeps-failing"
       - alert: DrumlineCopiesFailing
-        expr: max(max_over_time(drumline_master_hosts_bad_targets[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_hosts_bad_targets[5m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} hosts are avoided, because copies to them have failed"
           runbook: "RUNBOOK.md#a-host-keeps-failing"
       - alert: DrumlineHostsFailingAlike
-        expr: max(max_over_time(drumline_master_hosts_failing_alike[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_hosts_failing_alike[5m])) > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} hosts keep failing alike, as after a bad release"
           runbook: "RUNBOOK.md#many-hosts-keep-failing"
       - alert: DrumlineShardCrashesHosts
-        expr: max(max_over_time(drumline_master_shards_crashing_hosts[5m])) > 0
+        expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_crashing_hosts[5m])) > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} shards get no new replica, because they seem to crash their hosts"
@@ -181,15 +196,15 @@ groups:
       # Every master has the times of backups from shard 0. max_over_time bridges a restart of all masters.
       - alert: DrumlineBackupFailed
         expr: >-
-          max(max_over_time(drumline_master_backup_failed_timestamp_seconds[10m]))
-          > max(max_over_time(drumline_master_backup_complete_timestamp_seconds[10m]))
+          max by (namespace, deployment) (max_over_time(drumline_master_backup_failed_timestamp_seconds[10m]))
+          > max by (namespace, deployment) (max_over_time(drumline_master_backup_complete_timestamp_seconds[10m]))
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "The last backup has failed"
           runbook: "RUNBOOK.md#a-backup-has-failed"
       - alert: DrumlineBackupOverdue
-        expr: time() - max(max_over_time(drumline_master_backup_due_timestamp_seconds[10m]) > 0) > 6 * 3600
+        expr: time() - max by (namespace, deployment) (max_over_time(drumline_master_backup_due_timestamp_seconds[10m]) > 0) > 6 * 3600
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -197,8 +212,8 @@ groups:
           runbook: "RUNBOOK.md#backups-are-not-made"
       - alert: DrumlineNoBackups
         expr: >-
-          max(max_over_time(drumline_master_backup_due_timestamp_seconds[10m])) == 0
-          and time() - max(max_over_time(drumline_master_backup_complete_timestamp_seconds[10m])) > 8 * 86400
+          max by (namespace, deployment) (max_over_time(drumline_master_backup_due_timestamp_seconds[10m])) == 0
+          and time() - max by (namespace, deployment) (max_over_time(drumline_master_backup_complete_timestamp_seconds[10m])) > 8 * 86400
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -212,7 +227,7 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#a-certificate-expires"
       - alert: DrumlineCaExpiring
-        expr: min(last_over_time(drumline_certificate_expiry_timestamp_seconds{certificate="ca"}[10m])) - time() < 21 * 86400
+        expr: min by (namespace, deployment) (last_over_time(drumline_certificate_expiry_timestamp_seconds{certificate="ca"}[10m])) - time() < 21 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The CA expires in {{ $value | humanizeDuration }}"
@@ -228,7 +243,7 @@ groups:
         expr: max_over_time(drumline_replicas_damaged[1h]) > 0 or increase(drumline_snapshots_damaged_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Data on {{ $labels.instance }} did not have its checksum; its disk or memory may be failing"
+          summary: "Data on {{ $labels.instance }} failed its checksum; its disk or memory may be failing"
           runbook: "RUNBOOK.md#data-is-damaged"
       - alert: DrumlineReplicaDamaged
         expr: max_over_time(drumline_replicas_damaged[1m]) > 0
@@ -246,7 +261,7 @@ groups:
           )
         labels: { severity: ticket }
         annotations:
-          summary: "The check of the data on {{ $labels.instance }} does not get through"
+          summary: "The check of the data on {{ $labels.instance }} does not complete"
           runbook: "RUNBOOK.md#the-data-is-not-checked"
       - alert: DrumlineReplicasFaulty
         expr: max_over_time(drumline_replicas_faulty[5m]) > 0
@@ -283,7 +298,7 @@ groups:
           summary: "The shards in memory of {{ $labels.instance }} refuse writes because its heap is full"
           runbook: "RUNBOOK.md#writes-are-refused"
       - alert: DrumlineSlowDisk
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(drumline_wal_write_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (namespace, deployment, instance, le) (rate(drumline_wal_write_seconds_bucket[5m]))) > 0.1
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -293,38 +308,49 @@ groups:
   - name: drumline-objects
     rules:
       - alert: DrumlineObjectsFailing
-        expr: max by (keyspace, type, method) (max_over_time(drumline_object_failing[1m])) > 0
+        expr: max by (namespace, deployment, keyspace, type, method) (max_over_time(drumline_object_failing[1m])) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Tasks of {{ $labels.type }}.{{ $labels.method }} keep failing in keyspace {{ $labels.keyspace }}"
           runbook: "RUNBOOK.md#objects-fail"
       - alert: DrumlineObjectsStopped
-        expr: max by (keyspace, type, method) (max_over_time(drumline_object_stopped[1m])) > 0
+        expr: max by (namespace, deployment, keyspace, type, method) (max_over_time(drumline_object_stopped[1m])) > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.type }}.{{ $labels.method }} has ended hosts, and is stopped in keyspace {{ $labels.keyspace }}"
+          summary: "{{ $labels.type }}.{{ $labels.method }} has crashed hosts, and is stopped in keyspace {{ $labels.keyspace }}"
           runbook: "RUNBOOK.md#objects-fail"
       - alert: DrumlineObjectRunsFailing
         expr: >-
-          sum by (keyspace, type, method) (rate(drumline_object_runs_total{outcome="failed"}[5m]))
-          / sum by (keyspace, type, method) (rate(drumline_object_runs_total[5m])) > 0.05
+          sum by (namespace, deployment, keyspace, type, method) (rate(drumline_object_runs_total{outcome="failed"}[5m]))
+          / sum by (namespace, deployment, keyspace, type, method) (rate(drumline_object_runs_total[5m])) > 0.05
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the runs of {{ $labels.type }}.{{ $labels.method }} throw in keyspace {{ $labels.keyspace }}"
           runbook: "RUNBOOK.md#objects-fail"
       - alert: DrumlineObjectsWaiting
-        expr: max by (keyspace) (max_over_time(drumline_object_waiting_seconds[2m])) > 60
+        expr: max by (namespace, deployment, keyspace) (max_over_time(drumline_object_waiting_seconds[2m])) > 60
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Tasks in keyspace {{ $labels.keyspace }} are overdue by {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#messages-wait"
       - alert: DrumlineObjectShardNearLimit
-        expr: max by (keyspace, budget) (max_over_time(drumline_object_budget_ratio[1m])) >= 0.8
+        expr: max by (namespace, deployment, keyspace, budget) (max_over_time(drumline_object_budget_ratio[1m])) >= 0.8
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "A shard of keyspace {{ $labels.keyspace }} has used {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}"
           runbook: "RUNBOOK.md#a-shard-of-objects-is-near-a-limit"
+      # Fires for an archive that was seen in the last week and has no recent mark now, whether its archiver is stuck, keeps
+      # restarting or is gone. It ignores `instance`, because a restarted pod has another address.
+      - alert: DrumlineArchiveStale
+        expr: >-
+          count by (namespace, deployment, keyspace, directory) (last_over_time(drumline_archive_mark_age_seconds[7d]))
+          unless on (namespace, deployment, keyspace, directory) drumline_archive_mark_age_seconds < 300
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The archiver of keyspace {{ $labels.keyspace }} has stopped, or writes no marks to {{ $labels.directory }}"
+          runbook: "RUNBOOK.md#the-archive-has-no-new-mark"

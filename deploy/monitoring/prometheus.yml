@@ -1,5 +1,9 @@
 # For compose.yaml; elsewhere put your own machines in place of the targets, and keep the rules. The names of
 # the jobs are free.
+#
+# If several deployments share this Prometheus, label every list of targets with its deployment:
+#   - targets: [...]
+#     labels: { deployment: production }
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -12,3 +16,7 @@ scrape_configs:
   - job_name: drumline-nodehost
     static_configs:
       - targets: ["host-1:7502", "host-2:7502", "host-3:7502", "host-4:7502"]
+  # An archiver that runs with --http-address:
+  # - job_name: drumline-archive
+  #   static_configs:
+  #     - targets: ["127.0.0.1:7602"]

@@ -316,3 +316,72 @@ test("a refused token file makes a ticket", { skip }, () => {
 test("no rule and no panel selects a job by its name", () => {
   for (const name of ["alerts.yml", "grafana.json"]) assert.doesNotMatch(read(`deploy/monitoring/${name}`), /job[=!]/);
 });
+
+test("every aggregation of the rules and the dashboard keeps deployments apart", () => {
+  for (const name of ["alerts.yml", "grafana.json"]) {
+    const text = read(`deploy/monitoring/${name}`).replace(/^ *#.*|on \(\) absent/gm, "");
+    assert.deepEqual(text.match(/\b(sum|min|max|avg|count|by|on) ?\((?!namespace, deployment).*/g), null, name);
+  }
+});
+
+test("a broken or vanished deployment raises its alerts beside a healthy one", { skip }, () => {
+  const backup = (word: string): string => `master_backup_${word}_timestamp_seconds`;
+  const healthy = {
+    ...{ master_leading: "1x99", master_bus_connected: "1x99", replicas_leaderless: "0x99" },
+    ...{ [backup("due")]: "86400x99", [backup("complete")]: "300x99", [backup("failed")]: "0x99" },
+  };
+  const faults: [Record<string, string>, ...string[]][] = [
+    [{}],
+    [{ master_leading: "0x99", replicas_leaderless: "8x99" }, "NoMasterLeads", "ShardsUnavailable"],
+    [Object.fromEntries(Object.keys(healthy).map((name) => [name, "1 stale"])), "NoMasterLeads"],
+    [{ [backup("complete")]: "100x99", [backup("failed")]: "200x99" }, "BackupFailed"],
+    [{ [backup("due")]: "1x99" }, "BackupOverdue"],
+    [{ [backup("due")]: "0x99", [backup("complete")]: "-800000x99", [backup("failed")]: "-900000x99" }, "NoBackups"],
+  ];
+  const seriesOf = (labels: string, values: Record<string, string>) =>
+    Object.fromEntries(Object.entries(values).map(([name, value]) => [`drumline_${name}{${labels}}`, value]));
+  const cases = ["namespace", "deployment"].flatMap((label) =>
+    faults.map(([fault, ...names]) => ({
+      at: "8h",
+      series: { ...seriesOf(`${label}="live"`, { ...healthy, ...fault }), ...seriesOf(`${label}="staging"`, healthy) },
+      firing: names.map(
+        (name) =>
+          `{alertname="Drumline${name}",severity="${name.includes("Backup") ? "ticket" : "page"}",${label}="live"}`,
+      ),
+    })),
+  );
+  return checkAlerts(cases, "Drumline(NoMasterLeads|ShardsUnavailable|.*Backup.*)", "5m");
+});
+
+test("the only deployment pages once when it vanishes, and not when it gets a label", { skip }, () => {
+  const [plain, labelled] = ["drumline_master_leading", 'drumline_master_leading{deployment="live"}'];
+  const page = (labels = ""): string[] => [`{alertname="DrumlineNoMasterLeads",severity="page"${labels}}`];
+  const cases = [
+    { at: "5m", series: {}, firing: page() },
+    { at: "5m", series: { [plain]: "1 stale" }, firing: page() },
+    { at: "5m", series: { [labelled]: "1 stale" }, firing: page(',deployment="live"') },
+    { at: "5m", series: { [plain]: "1 stale", [labelled]: "_ 1x30" }, firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineNoMasterLeads");
+});
+
+test("an archiver that is stopped, stuck or keeps crashing makes a ticket, and a restart does not", { skip }, () => {
+  const age = (deployment: string, instance: string): string =>
+    `drumline_archive_mark_age_seconds{keyspace="main",deployment="${deployment}",instance="${instance}"}`;
+  const firing = [ticket("DrumlineArchiveStale", 'keyspace="main",deployment="live"')];
+  const cases = [
+    ...["1 stale", "1+60x20", "Inf ".repeat(20), "900 stale ".repeat(10)].map((values) => ({
+      series: { [age("live", "a")]: values.trim(), [age("staging", "b")]: "1x20" },
+      firing,
+    })),
+    { series: { [age("live", "a")]: "1 stale", [age("live", "b")]: "_x3 1x20" }, firing: [] },
+    // The daily listing takes some minutes.
+    { series: { [age("live", "a")]: "1x4 1+60x7" }, firing: [] },
+    { series: {}, firing: [] },
+  ];
+  return checkAlerts(
+    cases.map((one) => ({ ...one, at: "12m" })),
+    "DrumlineArchiveStale",
+    "1m",
+  );
+});
