@@ -4,7 +4,7 @@
  */
 const FORM = /^(?:\d+(?:\.\d+)? ?[a-z]+ ?)+$/;
 const PART = /(\d+(?:\.\d+)?) ?([a-z]+)/g;
-const MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 };
 const UNITS: ReadonlyMap<string, number> = new Map(
   [
     ["ms", "ms", "millisecond", "milliseconds"],
@@ -12,6 +12,7 @@ const UNITS: ReadonlyMap<string, number> = new Map(
     ["m", "m", "min", "mins", "minute", "minutes"],
     ["h", "h", "hr", "hrs", "hour", "hours"],
     ["d", "d", "day", "days"],
+    ["w", "w", "week", "weeks"],
   ].flatMap(([unit = "", ...words]) => words.map((word) => [word, MS[unit] ?? 1] as const)),
 );
 

@@ -12,6 +12,8 @@ export interface Call {
   readonly admin: MasterClient;
   /** Credentials for clients of hosts. */
   readonly access: Access;
+  /** Closes `admin`. Its next use reads the addresses of the masters and the credentials again. */
+  disconnect?(): void;
 }
 
 /** The result is the exit code if it is a number. */

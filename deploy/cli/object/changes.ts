@@ -1,5 +1,6 @@
 /** `object changes`: runs the feed into an archive, or to stdout, until the process is told to stop. */
 import { once } from "node:events";
+import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
 import type { RecordBatch } from "../../../shared/client/objects/feed.js";
@@ -9,25 +10,30 @@ import { escaped } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { progressOn } from "../common/progress.js";
-import { durationOf } from "../common/words.js";
 import { changeLine, checkpointOf } from "./archive/format.js";
+import { serveMetrics } from "./archive/metrics.js";
 import { ArchiveReader } from "./archive/reader.js";
+import { parseKeep } from "./archive/time.js";
 import { ArchiveWriter } from "./archive/writer.js";
 
 /** Interval of the marks of an archive while nothing changes. */
 const IDLE_MS = 2_000;
 /** Interval of the progress lines of an archiver that has caught up. */
 const REPORT_MS = 60_000;
+/** A new deployment answers shortly before `serve --change-log` has turned its log on. */
+const LOG_WAIT_MS = 30_000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 export interface ChangesFlags {
   readonly to?: string;
   readonly keep?: string;
   readonly after?: string;
+  readonly httpAddress?: string;
 }
 
 interface Sink {
   readonly idleMs?: number;
+  /** Called at the start of each loop of the feed. */
   cursor(): string | undefined;
   /** False makes the feed begin again at `cursor`. */
   add(batch: RecordBatch): boolean | Promise<boolean>;
@@ -41,15 +47,16 @@ interface Run {
   readonly stop: AbortController;
 }
 
-export async function followChanges(call: Call, keyspace: string, { to, keep, after }: ChangesFlags): Promise<void> {
+export async function followChanges(call: Call, keyspace: string, flags: ChangesFlags): Promise<void> {
+  const { to, keep, after, httpAddress } = flags;
   const run = { call, keyspace, stop: new AbortController() };
   if (to === undefined) return await follow(run, printer(after));
-  const keepMs = keep === undefined ? Number.POSITIVE_INFINITY : durationOf("--keep", keep);
+  const keepMs = parseKeep(keep, (text) => call.output.note(escaped(text)));
   const onSignal = (): void => run.stop.abort();
   for (const signal of SIGNALS) process.once(signal, onSignal);
   try {
     const lock = await lockDirectory(to);
-    await archive(run, to, keepMs).finally(() => lock.release());
+    await archive(run, to, keepMs, httpAddress).finally(() => lock.release());
   } catch (error) {
     if (!(error instanceof Error && "syscall" in error)) throw error;
     const remedy = isDiskFull(error) ? "free some space or shorten --keep" : "correct that";
@@ -73,12 +80,15 @@ function printer(after: string | undefined): Sink {
   };
 }
 
-async function archive(run: Run, directory: string, keepMs: number): Promise<void> {
+async function archive(run: Run, directory: string, keepMs: number, httpAddress: string | undefined): Promise<void> {
   const { call, keyspace, stop } = run;
   const note = (text: string): void => call.output.note(escaped(text));
   const progress = progressOn(call.output);
   const reader = new ArchiveReader(directory, keyspace, progress);
   const writer = new ArchiveWriter(reader, { keyspace, keepMs, now: Date.now, note });
+  const status = () => ({ keyspace, directory: resolve(directory), mark: writer.usableMark });
+  const server = httpAddress === undefined ? undefined : await serveMetrics(httpAddress, status);
+  if (server !== undefined) note(`metrics are at http://${server.address}/metrics`);
   let changes = 0;
   const summary = (): string => `archived ${changes} changes; last mark: ${writer.lastMark?.to ?? "none yet"}`;
   let failure: unknown;
@@ -95,7 +105,7 @@ async function archive(run: Run, directory: string, keepMs: number): Promise<voi
   try {
     await follow(run, {
       idleMs: IDLE_MS,
-      cursor: () => writer.cursor,
+      cursor: () => writer.beginFeed(),
       onGap: (reason) => writer.endBase(reason),
       add(batch) {
         changes += batch.changes.length;
@@ -103,7 +113,7 @@ async function archive(run: Run, directory: string, keepMs: number): Promise<voi
         return writer.add(batch);
       },
     }).catch((error) => {
-      // After an error of the feed the file is sound, and a copy must get it.
+      // After an error of the feed the file is intact, and a copy must get it.
       if (!isOpError(error)) throw error;
       failure = error;
     });
@@ -112,20 +122,26 @@ async function archive(run: Run, directory: string, keepMs: number): Promise<voi
   } finally {
     for (const timer of timers) clearInterval(timer);
     writer.close();
+    await server?.close();
   }
   if (call.output.json) call.output.object({ keyspace, directory, changes, mark: writer.lastMark });
   else call.output.line(summary());
 }
 
-/** Once the deployment has answered, this outlasts its outages. Each attempt asks the masters for the hosts again. */
+/**
+ * Once the deployment has answered, this outlasts its outages. Each attempt finds the masters and hosts again, because
+ * `cluster grow` gives them other addresses and certificates.
+ */
 async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
   let hasAnswered = false;
   let outage: string | undefined;
+  let logOffSinceMs: number | undefined;
   while (!signal.aborted) {
     try {
       await withKeyspace(call, keyspace, async (client) => {
         hasAnswered = true;
         for await (const batch of client.recordChanges({ after: sink.cursor(), idleMs: sink.idleMs, signal })) {
+          logOffSinceMs = undefined;
           if (outage !== undefined && batch.caughtUp) {
             call.output.note("the feed has caught up again");
             outage = undefined;
@@ -136,12 +152,19 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
     } catch (error) {
       if (!isOpError(error)) throw error;
       if (signal.aborted) return;
+      const isLogOff = error.code === "DL_ERR_NO_CHANGE_LOG";
+      logOffSinceMs = isLogOff ? (logOffSinceMs ?? performance.now()) : undefined;
+      const awaitsLog = logOffSinceMs !== undefined && performance.now() - logOffSinceMs < LOG_WAIT_MS;
+      // Without a log, the message names whichever shard answers first.
+      const reason = isLogOff ? error.code : error.message;
       if (error.code === "DL_ERR_CURSOR_EXPIRED" && sink.onGap !== undefined) sink.onGap(error.message);
-      else if (!hasAnswered || !mayPass(error)) throw error;
-      else if (outage !== error.code) {
-        call.output.note(escaped(`warning: the feed is interrupted, and keeps trying: ${error.message}`));
-        outage = error.code;
+      else if (!hasAnswered || !(awaitsLog || mayPass(error))) throw error;
+      else if (outage !== reason) {
+        const what = isLogOff ? `waits up to ${LOG_WAIT_MS / 1_000} s for the log` : "is interrupted, and keeps trying";
+        call.output.note(escaped(`warning: the feed ${what}: ${error.message}`));
+        outage = reason;
       }
+      call.disconnect?.();
       await sleep(POLL_MS);
     }
   }

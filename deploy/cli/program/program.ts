@@ -164,6 +164,10 @@ async function perform(program: Command, action: Action): Promise<number | undef
       if (!output.json) useNames(output, admin);
       return admin;
     },
+    disconnect() {
+      admin?.close();
+      [admin, access] = [undefined, undefined];
+    },
   };
   try {
     const result = await action(call);

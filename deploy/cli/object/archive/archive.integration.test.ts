@@ -1,7 +1,7 @@
 /** The feed of real objects goes through the writer, and each mark must export what the objects did at that time. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { collection, defineObject, type ObjectRecord } from "../../../../nodehost/objects.js";
 import { seededRandom } from "../../../../nodehost/testkit/seeded-random.js";
@@ -11,6 +11,7 @@ import { all } from "../../../../test/kit/data-model.js";
 import { tempDir } from "../../../../test/kit/temp.js";
 import { seedsOf } from "../../../../test/kit/volume.js";
 import { LAST_MARK, OPEN } from "./format.js";
+import { findMark } from "./mark-search.js";
 import { ArchiveReader, basesIn } from "./reader.js";
 import { isoOf } from "./time.js";
 import { ArchiveWriter } from "./writer.js";
@@ -71,7 +72,7 @@ async function open(t: TestContext, keepMs = Number.POSITIVE_INFINITY) {
     async mark(afterMs = 25_000, isLost = false): Promise<string> {
       nowMs += afterMs;
       writer.finishOldFile();
-      for await (const { mark, ...batch } of objects.recordChanges({ after: writer.cursor })) {
+      for await (const { mark, ...batch } of objects.recordChanges({ after: writer.beginFeed() })) {
         writer.add({ ...batch, ...(mark && !isLost && { mark: { fromMs: nowMs, toMs: nowMs } }) });
         if (mark) break;
       }
@@ -95,12 +96,12 @@ async function filled(t: TestContext) {
 
 test("an archiver that crashed before the first checkpoint of a base continues the base before", async (t) => {
   const { directory, writer, mark, restart } = await filled(t);
-  const [bases, cursor] = [basesIn(directory), writer().cursor];
+  const [bases, cursor] = [basesIn(directory), writer().beginFeed()];
   writer().endBase();
   await mark(1, true);
   assert.equal(basesIn(directory).length, bases.length + 1);
   restart();
-  assert.deepEqual([basesIn(directory), writer().cursor], [bases, cursor]);
+  assert.deepEqual([basesIn(directory), writer().beginFeed()], [bases, cursor]);
 });
 
 test("every mark exports the objects of its time, and knows which changed later, across crashes and bases", async (t) => {
@@ -217,7 +218,7 @@ test("a copy of the finished files exports its last mark, and says how old that 
   assert.match(exportOf(directory, { at: "2999-01-01 10:00" }).notes.join(), /warning: --at is in the future/);
   assert.throws(() => exportOf(join(directory, basesIn(directory)[0] ?? ""), {}), /expected the directory above/);
   assert.throws(() => exportOf(directory, { type: "bag" }), /has box/);
-  assert.throws(() => new ArchiveReader(directory, "other", () => {}).markAt(Date.now()), /of keyspace main/);
+  assert.throws(() => findMark(new ArchiveReader(directory, "other", () => {}), Date.now()), /of keyspace main/);
 });
 
 test("an archiver that finds its base damaged begins a new one", async (t) => {
@@ -228,6 +229,72 @@ test("an archiver that finds its base damaged begins a new one", async (t) => {
   assert.match(notes.join(), /warning: .*000002.jsonl is missing/);
   assert.deepEqual(exportOf(directory, {}).objects, marks.get(at));
   assert.throws(() => exportOf(directory, { changedAfter: [...marks.keys()][0] }), DAMAGED);
+});
+
+test("a running archiver that loses a file records no further mark until it has a new base", async (t) => {
+  for (const [at, damage] of [
+    [3, fs.unlinkSync],
+    [5, fs.unlinkSync],
+    [3, (file: string) => fs.rmSync(dirname(file), { recursive: true })],
+  ] as const) {
+    const { directory, marks, files, mark, notes, writer } = await filled(t);
+    const recorded = writer().usableMark;
+    damage(files()[at] ?? "");
+    await mark(1_000);
+    assert.deepEqual([readerOf(directory).recordedMark(), writer().usableMark], [recorded, undefined]);
+    assert.match(notes.join(), /needs a new base, because .* is missing/);
+    const next = await mark();
+    assert.equal(writer().usableMark?.to, next);
+    assert.deepEqual(exportOf(directory, {}).objects, marks.get(next));
+  }
+});
+
+test("damage that is found between two batches restarts the feed, so that the new base has all objects", async (t) => {
+  const { directory, marks, files, mark, writer } = await filled(t);
+  fs.truncateSync(files()[3] ?? "", 10);
+  writer().finishFile();
+  assert.equal(writer().add({ changes: [], cursor: "of the old base", caughtUp: false }), false);
+  const at = await mark();
+  assert.deepEqual(exportOf(directory, {}).objects, marks.get(at));
+});
+
+test("every mark is found by its time, however the clock was corrected", async (t) => {
+  for (const seed of seedsOf(4, 100)) {
+    const random = seededRandom(seed);
+    const { directory, objects, marks, mark, restart, writer, notes } = await open(t);
+    for (let n = 0; n < 16; n++) {
+      await objects.object(Box, "a").act(6, n);
+      const stepMs = [-400 * DAY_MS, -3_600_000, -40_000, 3_600_000, 400 * DAY_MS][random.int(16)] ?? 5_000;
+      const at = await mark(stepMs + 1);
+      assert.equal(exportOf(directory, {}).mark.to, at);
+      if (random.int(6) === 0) writer().endBase();
+      if (random.int(6) === 0) restart();
+    }
+    for (const [at, expected] of marks) assert.deepEqual(exportOf(directory, { at }).objects, expected, `seed ${seed}`);
+    assert.doesNotMatch(notes.join(), /warning/);
+  }
+});
+
+test("a time that the clock showed twice means the later mark, and the loss of that mark is noticed", async (t) => {
+  const { directory, mark, files, writer } = await open(t);
+  const first = await mark();
+  await mark(8_000);
+  writer().finishFile();
+  const second = await mark(-7_000);
+  const { mark: found, notes } = exportOf(directory, { at: isoOf(Date.parse(second) + 500) });
+  assert.equal(found.to, second);
+  assert.match(notes.join(), new RegExp(`clock was set back.* --at ${first}`));
+  fs.rmSync(files().at(-1) ?? "");
+  assert.throws(() => exportOf(directory, {}), DAMAGED);
+});
+
+test("keep still deletes old bases after a clock that was far ahead has been corrected", async (t) => {
+  const { directory, marks, mark } = await open(t, 2 * DAY_MS);
+  await mark(400 * DAY_MS);
+  await mark(-400 * DAY_MS);
+  for (let n = 0; n < 20; n++) await mark(DAY_MS / 2);
+  for (const at of [...marks.keys()].slice(-5)) assert.equal(exportOf(directory, { at }).mark.to, at);
+  assert.ok(marksOf(directory).length <= 9);
 });
 
 test("keep deletes only bases that no time within it needs, and never the last one with a mark", async (t) => {

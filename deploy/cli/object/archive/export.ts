@@ -6,12 +6,10 @@ import { invalid } from "../../../../shared/input/arguments.js";
 import { spanText } from "../../../../shared/text/duration.js";
 import { Fold } from "./fold.js";
 import { BASE_NAME, type Mark, timeOfBase } from "./format.js";
+import { findLastMark, findMark, STALE_MS } from "./mark-search.js";
 import { type ArchiveReader, isMarked, type Marked } from "./reader.js";
 import type { LineSorter } from "./sorter.js";
 import { parseTime, timeText } from "./time.js";
-
-/** A running archiver writes marks more often than this. */
-const STALE_MS = 10_000;
 
 export interface Selection {
   readonly at?: string | undefined;
@@ -74,26 +72,28 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   }
   if (word !== "now") note(`${flag} is read as ${timeText(timeMs)}`);
   // The clock of the archiver may be ahead of this one.
-  const found = archive.markAt(word === "now" ? Number.POSITIVE_INFINITY : timeMs);
+  const found = word === "now" ? findLastMark(archive) : findMark(archive, timeMs);
   if (found === undefined) {
     for (const { mark } of archive.checkpoints(oldest)) {
       if (mark) throw invalid(`${flag} is too early: the archive's first mark is at ${timeText(Date.parse(mark.to))}`);
     }
     throw invalid(`the archive has no mark yet: its first listing began at ${timeText(timeOfBase(oldest))}`);
   }
-  const { from, to } = found.mark;
+  const { from, to } = found.position.mark;
   note(`its mark has all that was acknowledged before ${from}, and nothing from after ${to}`);
   const ageMs = timeMs - Date.parse(from);
   if (timeMs - Date.now() > STALE_MS) note(`warning: ${flag} is in the future: check its date and its time zone`);
   else if (ageMs > STALE_MS) {
     note(`warning: the archive has no mark in the ${spanText(ageMs)} before ${word === "now" ? word : flag}`);
   }
-  return found;
+  for (const { mark } of found.alternatives) {
+    note(`warning: the archiver's clock was set back, so this time may also mean the mark ${flag} ${mark.to}`);
+  }
+  return found.position;
 }
 
 function lastMarkOf(archive: ArchiveReader, base: string): Marked | undefined {
   let last: Marked | undefined;
-  for (const position of archive.checkpoints(base)) if (isMarked(position)) last = position;
-  archive.checkEnd(base, last?.mark);
+  for (const position of archive.allCheckpoints(base)) if (isMarked(position)) last = position;
   return last;
 }

@@ -6,7 +6,7 @@
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { detailOf, isOpError, OpError, systemCode } from "../../../../shared/errors.js";
+import { isOpError, OpError, systemCode } from "../../../../shared/errors.js";
 import { invalid } from "../../../../shared/input/arguments.js";
 import { bytesText } from "../../../../shared/text/size-text.js";
 import type { ShowProgress } from "../../common/progress.js";
@@ -49,7 +49,7 @@ function damaged(detail: string): OpError {
   return new OpError("DL_ERR_ARCHIVE_DAMAGED", detail);
 }
 
-function unlessMissing<T>(read: () => T): T | undefined {
+export function unlessMissing<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
@@ -87,33 +87,20 @@ export class ArchiveReader {
     throw damaged(`${join(this.directory, LAST_MARK)} holds no mark: delete this file`);
   }
 
-  /** The last mark whose second time is not after `timeMs`. Throws if a later one may have been lost. */
-  markAt(timeMs: number): Marked | undefined {
-    let found: Marked | undefined;
-    try {
-      for (const base of this.bases.filter((name) => timeOfBase(name) <= timeMs).reverse()) {
-        let isPassed = false;
-        for (const position of this.checkpoints(base)) {
-          if (!isMarked(position)) continue;
-          const toMs = Date.parse(position.mark.to);
-          if (toMs <= timeMs) found = position;
-          isPassed = toMs >= timeMs;
-          if (isPassed) break;
-        }
-        if (!isPassed) this.checkEnd(base, found?.mark);
-        if (found !== undefined) break;
-      }
-      return found;
-    } catch (error) {
-      if (!isDamage(error) || found === undefined) throw error;
-      throw damaged(`${detailOf(error)}; the last sound mark before that is --at ${found.mark.to}`);
+  /** Like `checkpoints`, and finally throws if the base has lost its end. */
+  *allCheckpoints(base: string): Generator<Position> {
+    const times = new Set<string | undefined>();
+    let earliest = isoOf(timeOfBase(base));
+    for (const position of this.checkpoints(base)) {
+      const { mark, header } = position;
+      times.add(mark?.to).add(header.previous?.to);
+      if (mark !== undefined && mark.to < earliest) earliest = mark.to;
+      yield position;
     }
-  }
-
-  /** Throws if the archive once had a mark after `last` and before the next base. */
-  checkEnd(base: string, last: Mark | undefined): void {
+    // The expected mark itself must be there, unless it belongs to an earlier base. A mark with a later time proves
+    // nothing, because the clock may have been set back.
     const expected = this.#markAfter(base);
-    if (expected === undefined || expected.to <= (last?.to ?? isoOf(timeOfBase(base) - 1))) return;
+    if (expected === undefined || times.has(expected.to) || expected.to < earliest) return;
     const what = `the archive had a mark at ${expected.to}, but ${join(this.directory, base)} ends before it`;
     throw damaged(`${what}: its last file is cut off, or later files are missing`);
   }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../../../shared/errors.js";
 import { fc } from "../../../../test/kit/fast-check.js";
-import { isoOf, parseTime, timeText } from "./time.js";
+import { isoOf, parseKeep, parseTime, timeText } from "./time.js";
 
 process.env["TZ"] = "Europe/Berlin";
 const NOW = Date.parse("2030-07-01T23:00:00Z");
@@ -49,4 +49,16 @@ test("a printed time is read back, and one with a wrong character is read or ref
       }
     }),
   );
+});
+
+test("--keep says how it was read, and deletes nothing if it could mean months", () => {
+  const keep = (word: string): string => {
+    const notes: string[] = [];
+    return `${parseKeep(word, (text) => notes.push(text)) / 60_000} ${notes}`;
+  };
+  for (const word of ["4w", "4 Weeks", "3w7d"]) assert.equal(keep(word), "40320 --keep is read as 28 days");
+  for (const word of ["1m", "1Min", "1 MIN"]) assert.equal(keep(word), "1 --keep is read as 1 minute");
+  assert.equal(keep("1H30M"), "90 --keep is read as 90 minutes");
+  for (const word of ["1M", " 1.5 M", "1M15d"]) assert.match(keep(word), /^Infinity warning: .* nothing is deleted/);
+  for (const word of ["1month", "0d", "7", ""]) assert.throws(() => keep(word), { code: "DL_ERR_INVALID_ARGUMENT" });
 });

@@ -1,10 +1,14 @@
-/** Times as people type them for an archive, and as the commands print them. */
+/** Times and durations as people type them for an archive, and as the commands print them. */
 import { invalid, mismatch } from "../../../../shared/input/arguments.js";
+import { parseDuration } from "../../../../shared/text/duration.js";
 
 const TIME =
   /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?)?$/i;
 const FORMS = 'a time such as "2030-01-31 14:05", 2030-01-31T13:05:00Z, 14:05 for today, or now';
 const MINUTE_MS = 60_000;
+/** For rclone and systemd, a capital M means months. After a larger unit, as in 1H30M, it can only mean minutes. */
+const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
+const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
 
 export function isoOf(timeMs: number): string {
   return new Date(timeMs).toISOString();
@@ -32,4 +36,18 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
   // Date moves February 30, and the hour that summer time skips, to another time.
   if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
   throw invalid(mismatch(flag, word, "a day and a time that exist"));
+}
+
+/** Returns `--keep` in milliseconds, or infinity to delete nothing. Throws DL_ERR_INVALID_ARGUMENT. */
+export function parseKeep(word: string | undefined, note: (text: string) => void): number {
+  if (word === undefined) return Number.POSITIVE_INFINITY;
+  const keepMs = parseDuration(word) ?? 0;
+  if (keepMs <= 0) throw invalid(mismatch("--keep", word, "a duration such as 12h, 30d or 4w"));
+  if (MONTHS_OR_MINUTES.test(word)) {
+    note(`warning: --keep ${word} could mean months or minutes, so nothing is deleted: write it like 30d, 4w or 30min`);
+    return Number.POSITIVE_INFINITY;
+  }
+  const [unit, unitMs] = Object.entries(UNITS_MS).find(([, ms]) => keepMs % ms === 0) ?? ["second", 1_000];
+  note(`--keep is read as ${keepMs / unitMs} ${unit}${keepMs === unitMs ? "" : "s"}`);
+  return keepMs;
 }

@@ -3,17 +3,20 @@
  * any error: a new writer continues at the last checkpoint.
  *
  * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK names
- * it. A base with a mark is deleted only when a later base has a mark in a finished file.
+ * it, and all files of its base exist then. A base with a mark is deleted only when a later base has a mark
+ * in a finished file.
  */
 import * as fs from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
 import type { RecordBatch } from "../../../../shared/client/objects/feed.js";
+import { isFirstExpired } from "./base-times.js";
 import {
   baseName,
   type Checkpoint,
   changeLine,
   checkpointOf,
+  FILE_NAME,
   FORMAT,
   fileName,
   type Header,
@@ -24,7 +27,7 @@ import {
   sealedLine,
   timeOfBase,
 } from "./format.js";
-import { type ArchiveReader, basesIn, isDamage, type Position } from "./reader.js";
+import { type ArchiveReader, basesIn, isDamage, type Position, unlessMissing } from "./reader.js";
 
 const MIB = 1024 * 1024;
 /** Each mark costs two syncs. */
@@ -47,6 +50,8 @@ interface Base {
   header: Header;
   cursor: string;
   bytes: number;
+  /** The sizes of its finished files, by name. */
+  readonly finished: Map<string, number>;
   /** Time and size of the base at its first mark. */
   listed: { readonly timeMs: number; readonly bytes: number } | undefined;
 }
@@ -68,7 +73,10 @@ export class ArchiveWriter {
   /** The checkpoint of the last batch, unless it is written. */
   #pending: Checkpoint | undefined;
   #lastMark: Mark | undefined;
+  #isLastMarkUsable = false;
   #gap: string | undefined;
+  /** The running feed belongs to a base that has ended. Its batches would give a new base without a listing. */
+  #mustRestart = false;
 
   constructor(archive: ArchiveReader, options: WriterOptions) {
     this.#directory = archive.directory;
@@ -81,13 +89,19 @@ export class ArchiveWriter {
     }
   }
 
-  /** Where the feed must continue. Undefined if it must begin with a listing. */
-  get cursor(): string | undefined {
+  /** Call it for each new loop of the feed. Returns its cursor, or undefined if it must begin with a listing. */
+  beginFeed(): string | undefined {
+    this.#mustRestart = false;
     return this.#base?.cursor;
   }
 
   get lastMark(): Mark | undefined {
     return this.#lastMark;
+  }
+
+  /** Undefined from when the base is found damaged until the first mark of the next base. */
+  get usableMark(): Mark | undefined {
+    return this.#isLastMarkUsable ? this.#lastMark : undefined;
   }
 
   get isListing(): boolean {
@@ -96,25 +110,30 @@ export class ArchiveWriter {
 
   /** Returns false if the base has ended, so that the feed must begin again. */
   add(batch: RecordBatch): boolean {
+    if (this.#file === undefined) this.#checkFiles("names");
+    if (this.#mustRestart) return false;
     const base = this.#base ?? this.#beginBase(batch.cursor);
     const file = this.#file ?? this.#beginFile(base);
     this.#write(file, batch.changes.map(changeLine).join(""));
     this.#pending = checkpointOf(batch);
     base.cursor = batch.cursor;
     if (file.bytes >= FILE.bytes) this.finishFile();
-    if (batch.mark === undefined) return true;
-    const { toMs } = batch.mark;
+    if (batch.mark !== undefined) this.#addMark(base, file, batch.mark.toMs);
+    return !this.#mustRestart;
+  }
+
+  #addMark(base: Base, file: OpenFile, toMs: number): void {
     if (base.listed === undefined) {
       base.listed = { timeMs: toMs, bytes: base.bytes };
       this.finishFile();
+      if (this.#mustRestart) return;
       this.#options.note(`${base.header.base} has all objects; its first mark is at ${this.#lastMark?.to}`);
     }
-    // The clock may have been set back.
-    if (Math.abs(toMs - Date.parse(this.#lastMark?.to ?? "")) >= MARK_INTERVAL_MS) this.#checkpoint(file);
-    const isOld = toMs - base.listed.timeMs >= Math.min(BASE.ageMs, this.#options.keepMs);
-    if (!isOld && base.bytes < Math.max(BASE.bytes, BASE.growth * base.listed.bytes)) return true;
-    this.endBase();
-    return false;
+    // Both distances are absolute, because the clock may have been set back.
+    const isDue = Math.abs(toMs - Date.parse(this.#lastMark?.to ?? "")) >= MARK_INTERVAL_MS;
+    if (isDue && this.#checkFiles("names")) this.#checkpoint(file);
+    const isOld = Math.abs(toMs - base.listed.timeMs) >= Math.min(BASE.ageMs, this.#options.keepMs);
+    if (isOld || base.bytes >= Math.max(BASE.bytes, BASE.growth * base.listed.bytes)) this.endBase();
   }
 
   /** Call it regularly even without batches: the last file matters most when the deployment is gone. */
@@ -124,12 +143,13 @@ export class ArchiveWriter {
 
   finishFile(): void {
     const file = this.#file;
-    if (file === undefined) return;
+    if (file === undefined || !this.#checkFiles("sizes")) return;
     this.#checkpoint(file);
     this.#seal(file, { end: true });
     fs.fdatasyncSync(file.descriptor);
     this.close();
     fs.renameSync(file.path + OPEN, file.path);
+    this.#base?.finished.set(basename(file.path), file.bytes);
     syncDirectory(dirname(file.path));
     if (!this.isListing) this.#deleteOldBases(true);
   }
@@ -141,7 +161,25 @@ export class ArchiveWriter {
     if (this.#base !== undefined && this.isListing) this.#deleteBase(this.#base.header.base);
     if (gap !== undefined) this.#options.note(`warning: the archive needs a new base, because ${gap}`);
     this.#base = undefined;
-    this.#gap = gap;
+    this.#gap = gap ?? this.#gap;
+    this.#mustRestart = true;
+  }
+
+  /** Ends the base and returns false if it has lost a file. Names cost one system call, and sizes one for each file. */
+  #checkFiles(depth: "names" | "sizes"): boolean {
+    if (this.#base === undefined) return false;
+    const path = join(this.#directory, this.#base.header.base);
+    const present = new Set(unlessMissing(() => fs.readdirSync(path)));
+    const expected = [...this.#base.finished];
+    if (this.#file !== undefined) expected.push([basename(this.#file.path) + OPEN, this.#file.bytes]);
+    const sizeOf = (name: string): number | undefined => unlessMissing(() => fs.statSync(join(path, name)).size);
+    const [lost] =
+      expected.find(([name, bytes]) => !present.has(name) || (depth === "sizes" && sizeOf(name) !== bytes)) ?? [];
+    if (lost === undefined) return true;
+    this.close();
+    if (!this.isListing) this.#isLastMarkUsable = false;
+    this.endBase(`${join(path, lost)} ${present.has(lost) ? "is cut off or was changed" : "is missing"}`);
+    return false;
   }
 
   /** Leaves the open file as a crash would. */
@@ -155,11 +193,10 @@ export class ArchiveWriter {
     this.#lastMark = archive.recordedMark();
     for (const name of archive.bases.toReversed()) {
       let [last, mark, listed]: [Position?, (Mark | undefined)?, Base["listed"]?] = [];
-      for (last of archive.checkpoints(name)) {
+      for (last of archive.allCheckpoints(name)) {
         mark = last.mark ?? mark;
         listed ??= mark && { timeMs: Date.parse(mark.to), bytes: last.bytes };
       }
-      archive.checkEnd(name, mark);
       if (last === undefined) {
         this.#deleteBase(name);
         continue;
@@ -168,7 +205,8 @@ export class ArchiveWriter {
       // Before the first write, so that a shorter --keep helps on a full disk.
       this.#deleteOldBases(listed !== undefined && listed.bytes <= bytes - offset);
       this.#lastMark = mark ?? header.previous;
-      this.#base = { header, cursor, bytes, listed };
+      this.#isLastMarkUsable = mark !== undefined || header.gap === undefined;
+      this.#base = { header, cursor, bytes, listed, finished: finishedFilesIn(join(this.#directory, name)) };
       this.#options.note(`continuing ${name}${mark === undefined ? "" : ` after its mark at ${mark.to}`}`);
       const path = join(this.#directory, name, fileName(header.file));
       if (fs.existsSync(path)) return;
@@ -181,14 +219,15 @@ export class ArchiveWriter {
 
   #beginBase(cursor: string): Base {
     const { keyspace, now, note } = this.#options;
-    // Readers rely on the order of names and marks, even if the clock was set back.
+    // Readers rely on the order of names, even if the clock was set back.
     const earlier = [...basesIn(this.#directory).map(timeOfBase), Date.parse(this.#lastMark?.to ?? "") || 0];
     const base = baseName(Math.max(now(), Math.max(...earlier) + 1));
     fs.mkdirSync(join(this.#directory, base), { mode: 0o700 });
     syncDirectory(this.#directory);
     note(`beginning ${base} with all objects of keyspace ${keyspace}`);
     const header = { archive: FORMAT, keyspace, base, file: 0, previous: this.#lastMark, gap: this.#gap };
-    this.#base = { header, cursor, bytes: 0, listed: undefined };
+    this.#base = { header, cursor, bytes: 0, listed: undefined, finished: new Map() };
+    this.#gap = undefined;
     return this.#base;
   }
 
@@ -214,6 +253,7 @@ export class ArchiveWriter {
     fs.writeFileSync(path + OPEN, `${JSON.stringify(checkpoint.mark)}\n`, { flush: true });
     fs.renameSync(path + OPEN, path);
     this.#lastMark = checkpoint.mark;
+    this.#isLastMarkUsable = true;
   }
 
   #seal(file: OpenFile, content: Sealed): void {
@@ -235,11 +275,11 @@ export class ArchiveWriter {
     if (this.#base !== undefined) this.#base.bytes += bytes.length;
   }
 
-  /** A base serves the times until the next base. */
   #deleteOldBases(isLastUsable: boolean): void {
     const { now, keepMs, note } = this.#options;
     const bases = basesIn(this.#directory).slice(0, isLastUsable ? undefined : -1);
-    for (const base of bases.filter((name) => timeOfBase(name) <= now() - keepMs).slice(0, -1)) {
+    for (const [at, base] of bases.entries()) {
+      if (!isFirstExpired(this.#directory, bases.slice(at), now(), keepMs)) return;
       this.#deleteBase(base);
       note(`deleted ${base}, which is older than --keep`);
     }
@@ -248,9 +288,15 @@ export class ArchiveWriter {
   /** The last file goes first, so that a crash leaves a shorter base, and not one with a hole. */
   #deleteBase(base: string): void {
     const path = join(this.#directory, base);
+    if (!fs.existsSync(path)) return;
     for (const name of fs.readdirSync(path).sort().reverse()) fs.rmSync(join(path, name), { recursive: true });
     fs.rmdirSync(path);
   }
+}
+
+function finishedFilesIn(path: string): Map<string, number> {
+  const names = fs.readdirSync(path).filter((name) => FILE_NAME.test(name) && !name.endsWith(OPEN));
+  return new Map(names.map((name) => [name, fs.statSync(join(path, name)).size]));
 }
 
 function syncDirectory(path: string): void {

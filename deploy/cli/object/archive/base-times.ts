@@ -1,0 +1,48 @@
+/**
+ * Tells cheaply which times a base covers. Its name is not enough, because names always rise, and the archiver's clock may
+ * have been set back. These times are not checked against checksums, so they never decide what an export contains.
+ */
+import { closeSync, fstatSync, openSync, readdirSync, readSync } from "node:fs";
+import { join } from "node:path";
+import { FILE_NAME, timeOfBase } from "./format.js";
+import { unlessMissing } from "./reader.js";
+
+/** Enough for the end of the last checkpoint, and the line that ends the file. */
+const TAIL_BYTES = 160;
+const LAST_MARK_TIME = /"to":"([^"]+)"},"crc":"\w{8}"}\n(?:{"end".*\n)?$/;
+
+/** Yields the time in the name of the base, and then the time of each file that ends with a mark: about one per minute. */
+export function* sampleTimes(directory: string, base: string): Generator<number> {
+  yield timeOfBase(base);
+  const names = unlessMissing(() => readdirSync(join(directory, base))) ?? [];
+  for (const name of names.filter((one) => FILE_NAME.test(one)).sort()) {
+    const tail = unlessMissing(() => readTail(join(directory, base, name))) ?? "";
+    const timeMs = Date.parse(LAST_MARK_TIME.exec(tail)?.[1] ?? "");
+    if (!Number.isNaN(timeMs)) yield timeMs;
+  }
+}
+
+/**
+ * True if no time within `keepMs` needs the first of these bases. A base serves the times until the next base begins.
+ * Times in the future come from a wrong clock, and are ignored, because they would keep every later base as well.
+ */
+export function isFirstExpired(directory: string, bases: readonly string[], nowMs: number, keepMs: number): boolean {
+  const [first = "", ...later] = bases;
+  const isKept = (timeMs: number): boolean => nowMs - keepMs < timeMs && timeMs <= nowMs;
+  for (const base of later) {
+    for (const timeMs of sampleTimes(directory, base)) {
+      if (timeMs <= nowMs) return !isKept(timeMs) && ![...sampleTimes(directory, first)].some(isKept);
+    }
+  }
+  return false;
+}
+
+function readTail(path: string): string {
+  const [file, tail] = [openSync(path, "r"), Buffer.alloc(TAIL_BYTES)];
+  try {
+    const start = Math.max(0, fstatSync(file).size - TAIL_BYTES);
+    return tail.toString("latin1", 0, readSync(file, tail, 0, TAIL_BYTES, start));
+  } finally {
+    closeSync(file);
+  }
+}

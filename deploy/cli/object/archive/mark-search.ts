@@ -1,0 +1,96 @@
+/**
+ * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction, so the marks
+ * form runs of rising times. Each run has one candidate: its last mark that is not after the time.
+ */
+import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
+import { sampleTimes } from "./base-times.js";
+import { type ArchiveReader, isDamage, isMarked, type Marked } from "./reader.js";
+
+/** A running archiver writes marks more often than this. */
+export const STALE_MS = 10_000;
+/** Around a step of the clock, marks can lie outside the sampled times by the age of a file. This leaves a margin. */
+const SAMPLE_ERROR_MS = 120_000;
+
+export interface FoundMark {
+  readonly position: Marked;
+  /** Other marks that the time may mean, because the clock was set back. */
+  readonly alternatives: readonly Marked[];
+}
+
+interface Candidate {
+  readonly position: Marked;
+  readonly toMs: number;
+  /** The run is known to have no closer mark. */
+  isFinal: boolean;
+}
+
+interface BaseSearch {
+  /** The last written comes first. */
+  readonly candidates: readonly Candidate[];
+  /** Set if damage may hide a closer mark. */
+  readonly damage?: OpError;
+}
+
+/** The mark that was written last, whatever its time. Throws if a later mark may have been lost. */
+export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
+  for (const base of archive.bases.toReversed()) {
+    const { candidates, damage } = searchBase(archive, base, Number.POSITIVE_INFINITY);
+    if (damage !== undefined) throw damage;
+    if (candidates[0] !== undefined) return { position: candidates[0].position, alternatives: [] };
+  }
+  return undefined;
+}
+
+/**
+ * If the clock showed the time twice, the later occurrence wins, since the corrected clock is more likely right. The exact
+ * time of a mark always selects that mark. Throws if a closer mark may have been lost.
+ */
+export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | undefined {
+  const candidates: Candidate[] = [];
+  let damage: OpError | undefined;
+  let closestMs = Number.NEGATIVE_INFINITY;
+  for (const base of archive.bases.toReversed()) {
+    if (!mayHaveMarks(archive, base, closestMs, timeMs)) continue;
+    const search = searchBase(archive, base, timeMs);
+    candidates.push(...search.candidates);
+    damage ??= search.damage;
+    closestMs = Math.max(closestMs, ...search.candidates.map(({ toMs }) => toMs));
+  }
+  const close = candidates.filter(({ toMs }) => closestMs - toMs <= STALE_MS);
+  const chosen = close.find(({ toMs }) => toMs === timeMs) ?? close[0];
+  if (damage !== undefined && !(chosen?.isFinal && timeMs - chosen.toMs <= STALE_MS)) throw damage;
+  if (chosen === undefined) return undefined;
+  const writtenLater = candidates.slice(0, candidates.indexOf(chosen));
+  const others = new Set([...writtenLater, ...close.filter((one) => one !== chosen && one.isFinal)]);
+  return { position: chosen.position, alternatives: Array.from(others, ({ position }) => position) };
+}
+
+function mayHaveMarks({ directory }: ArchiveReader, base: string, fromMs: number, toMs: number): boolean {
+  const times = [...sampleTimes(directory, base)];
+  const sorted = times.toSorted((a, b) => a - b);
+  const errorMs = times.every((timeMs, at) => timeMs === sorted[at]) ? 0 : SAMPLE_ERROR_MS;
+  return (sorted[0] ?? 0) - errorMs <= toMs && fromMs <= (sorted.at(-1) ?? 0) + errorMs;
+}
+
+function searchBase(archive: ArchiveReader, base: string, timeMs: number): BaseSearch {
+  const candidates: Candidate[] = [];
+  let previous: Candidate | undefined;
+  try {
+    for (const position of archive.allCheckpoints(base)) {
+      if (!isMarked(position)) continue;
+      const toMs = Date.parse(position.mark.to);
+      const mark = { position, toMs, isFinal: toMs === timeMs };
+      if (toMs <= timeMs) {
+        if (previous !== undefined && previous.toMs <= toMs) candidates.shift();
+        candidates.unshift(mark);
+      } else if (previous !== undefined) previous.isFinal = true;
+      previous = mark;
+    }
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    if (previous === undefined) return { candidates, damage: error };
+    const detail = `${detailOf(error)}; the last intact mark before that is --at ${previous.position.mark.to}`;
+    if (previous.toMs < timeMs) return { candidates, damage: copyError(error, { detail }) };
+  }
+  return { candidates };
+}

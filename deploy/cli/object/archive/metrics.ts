@@ -1,0 +1,32 @@
+/** The metrics of an archiver, which `object changes --http-address` serves. */
+import type { HttpServer } from "../../../../shared/access/http.js";
+import { MS_PER_SECOND, TextMetrics } from "../../../../shared/env/text-metrics.js";
+import type { Mark } from "./format.js";
+
+export interface ArchiverStatus {
+  readonly keyspace: string;
+  readonly directory: string;
+  /** The last mark that an export can use. */
+  readonly mark: Mark | undefined;
+}
+
+export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
+  const metrics = new TextMetrics();
+  const help = "Age of the last mark that an export can use; infinite if there is none";
+  // After the clock was set back, a negative age would hide a stuck archiver.
+  const ageMs = mark === undefined ? Number.POSITIVE_INFINITY : Math.abs(nowMs - Date.parse(mark.from));
+  metrics.gauge("drumline_archive_mark_age_seconds", help, { keyspace, directory }).set(ageMs / MS_PER_SECOND);
+  return metrics.render();
+}
+
+/** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+export async function serveMetrics(address: string, status: () => ArchiverStatus): Promise<HttpServer> {
+  // This module loads the code of a host, which an archiver does not need otherwise.
+  const { startHttpServer } = await import("../../../server/http-server.js");
+  return await startHttpServer({
+    address,
+    registry: { scrape: async () => renderMetrics(status(), Date.now()) },
+    notReady: () => (status().mark === undefined ? "the archive has no usable mark" : ""),
+    onScrape() {},
+  });
+}
