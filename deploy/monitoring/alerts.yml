@@ -304,6 +304,18 @@ groups:
         annotations:
           summary: "Durable writes on {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#writes-are-slow"
+      - alert: DrumlineHostOverloaded
+        expr: >-
+          max_over_time(drumline_overloaded[1m]) == 1
+          and rate(drumline_overload_rejections_total[2m]) + rate(drumline_overload_client_rejections_total[2m]) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is overloaded and calls are rejected; hot shards:
+            {{- range printf "drumline_overload_hot_shard{namespace=%q,deployment=%q,instance=%q}" $labels.namespace $labels.deployment $labels.instance | query }}
+            {{ .Labels.shardid }}{{ end }}
+          runbook: "RUNBOOK.md#a-host-is-overloaded"
   # Each host exports the shards that it leads. max_over_time bridges the scrapes that miss a shard while its leader moves.
   - name: drumline-objects
     rules:
@@ -343,6 +355,13 @@ groups:
         annotations:
           summary: "A shard of keyspace {{ $labels.keyspace }} has used {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}"
           runbook: "RUNBOOK.md#a-shard-of-objects-is-near-a-limit"
+      - alert: DrumlineImportUnfinished
+        expr: max by (namespace, deployment, keyspace) (max_over_time(drumline_objects_held[5m])) > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "An unfinished import holds back timers, alarms and expiries in keyspace {{ $labels.keyspace }}"
+          runbook: "RUNBOOK.md#an-import-has-not-finished"
       # Fires for an archive that was seen in the last week and has no recent mark now, whether its archiver is stuck, keeps
       # restarting or is gone. It ignores `instance`, because a restarted pod has another address.
       - alert: DrumlineArchiveStale

@@ -385,3 +385,27 @@ test("an archiver that is stopped, stuck or keeps crashing makes a ticket, and a
     "1m",
   );
 });
+
+test("lasting rejections by a host or its clients make a ticket, and a burst or a busy host does not", { skip }, () => {
+  const series = (overloaded: string, byHost: string, byClients: string) => ({
+    drumline_overloaded: overloaded,
+    drumline_overload_rejections_total: byHost,
+    drumline_overload_client_rejections_total: byClients,
+  });
+  const firing = [ticket("DrumlineHostOverloaded")];
+  const cases = [
+    { at: "7m", series: series("1x20 0 1x20", "0+50x40", "0x40"), firing },
+    { at: "7m", series: series("1x40", "0x40", "0+50x40"), firing },
+    { at: "7m", series: series("1x4 0x36", "0+50x4 200x36", "0x40"), firing: [] },
+    { at: "7m", series: series("1x40", "0x40", "0x40"), firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineHostOverloaded");
+});
+
+test("an import that holds timers back for an hour makes a ticket", { skip }, () => {
+  const cases = [
+    { at: "65m", series: { drumline_objects_held: "86x70" }, firing: [ticket("DrumlineImportUnfinished")] },
+    { at: "65m", series: { drumline_objects_held: "86x40 0x30" }, firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineImportUnfinished", "1m");
+});
