@@ -227,7 +227,8 @@ export async function showOperation(output: Output, admin: MasterClient, word: s
   output.line(`because:  ${output.named(reason)}`);
   if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
   output.line("");
-  const mark = (at: number): string => (state === "open" && at === found.step ? "now" : at < found.step ? "done" : "");
+  const mark = (at: number): string =>
+    state === "open" && at === found.step ? "now" : state === "done" || at < found.step ? "done" : "";
   output.table(
     ["STEP", "", "WHAT"],
     found.steps.map((text, at) => [at + 1, mark(at), output.named(text)]),
