@@ -146,11 +146,11 @@ test("a call goes to a third host only when one of two silent hosts has answered
     hosts.host(i).attachObjects(
       fake(() => {
         asked.push(i);
-        // The first attempt, which has timed out in the client, is answered during the third.
+        // The first attempt, which has timed out in the client, fails during the third. A success would end the call.
         if (asked.length === 3) late[0]?.();
         if (i === 2) return done;
         if (asked.length > 2) throw new OpError("DL_ERR_SHARD_NOT_READY");
-        return new Promise((resolve) => late.push(() => resolve(done)));
+        return new Promise((_, reject) => late.push(() => reject(new OpError("DL_ERR_TIMEOUT"))));
       }),
     );
     return hosts.host(i).apiAddress;

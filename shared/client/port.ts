@@ -1,9 +1,11 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
-export { ASK_MS, askHost, RELAY_MS } from "./hosts/ask-host.js";
+export { askHost } from "./hosts/ask-host.js";
 export { SilenceError } from "./hosts/call-stream.js";
 export { Connection } from "./hosts/connection.js";
-export { checkUint, DEFAULT_TIMEOUT_MS, GRACE_MS, HostLink, limitOf } from "./hosts/host-link.js";
+export { checkUint, HostLink, limitOf } from "./hosts/host-link.js";
 export { HostOrder } from "./hosts/host-order.js";
 export { Newest } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isOfShard } from "./hosts/retry.js";
+// `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the question goes through another host.
+export { CONNECT_MS as ASK_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, RESPONSE_MS as RELAY_MS } from "./hosts/timing.js";

@@ -1,4 +1,5 @@
 /** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.test.ts). */
+import { CLIENT } from "./bank-client.js";
 import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";
 import { IMPORTS } from "./bank-imports.js";
@@ -21,5 +22,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...RIGHTS,
   ...SPLITS,
   ...FEED,
+  ...CLIENT,
   ...IMPORTS,
 ];

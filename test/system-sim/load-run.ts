@@ -45,7 +45,7 @@ const KEYS = 64;
 /** Calls arrive in groups at random times, this far apart on average. */
 const ARRIVAL_MS = 20;
 /** How long after its timeout a call may end. */
-const LATE_MS = 2_000;
+const LATE_MS = 400;
 
 export class LoadRun extends SystemRun {
   /** By tag. */

@@ -92,7 +92,7 @@ export async function burst(run: LoadRun, kind: CallKind, withinMs: number): Pro
 /** One shard gets half of its capacity, then three times its capacity for three timeouts, then half again. */
 export async function overload(run: LoadRun, kind: CallKind, timeoutMs: number): Promise<string> {
   const { world } = run.system;
-  const spec = { kind, costMs: kind === "read" ? 15 : 5, timeoutMs };
+  const spec = { kind, costMs: 5, timeoutMs };
   const members = defined(run.ledger.newest(run.shardOf(kind)), "a membership");
   const capacity = ((kind === "read" ? members.voters.size + members.nonVotings.size : 1) * 1_000) / spec.costMs;
   const offer = (factor: number, forMs: number) => run.offer(factor * capacity, forMs, () => spec);

@@ -1,16 +1,13 @@
 /** Asks a host which deployment it belongs to, and which replicas it runs. */
+
 import { type Access, openChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
-import { CONNECT_MS, type Connection } from "./connection.js";
+import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
-
-/** A machine that is off does not refuse connections, so each question about one takes this long. */
-export const ASK_MS = 3_000;
-/** The additional time of a question that goes through another host. */
-export const RELAY_MS = 1_000;
+import { CONNECT_MS, RESPONSE_MS } from "./timing.js";
 
 export interface HostQuestion {
   readonly apiAddress: string;
@@ -27,7 +24,7 @@ export interface HostQuestion {
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
   const channel = openChannel(apiAddress, access);
-  const limit = { timeoutMs: about === undefined ? ASK_MS : ASK_MS + RELAY_MS, ...(signal && { signal }) };
+  const limit = { timeoutMs: about === undefined ? CONNECT_MS : CONNECT_MS + RESPONSE_MS, ...(signal && { signal }) };
   try {
     const reply = await channel.call(NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
     const replicas = reply.replicas.map(({ shardId, replicaId, isLeader }) => {

@@ -10,10 +10,10 @@ interface Call extends QueuedCall {
 
 function open(calls: number, bytes = 1_000) {
   const sent: Call[] = [];
-  const refused: string[] = [];
+  const rejected: string[] = [];
   const queue = new CallQueue<Call>(
     (call) => void sent.push(call),
-    ({ name }) => void refused.push(name),
+    ({ name }) => void rejected.push(name),
   );
   queue.grant(calls, bytes, 0);
   const add = (shardId: number, count = 1, size = 1, weight = 1): Call[] =>
@@ -30,7 +30,7 @@ function open(calls: number, bytes = 1_000) {
       queue.add(call);
       return call;
     });
-  return { queue, sent, refused, add, names: () => sent.splice(0).map(({ name }) => name) };
+  return { queue, sent, rejected, add, names: () => sent.splice(0).map(({ name }) => name) };
 }
 
 test("one shard gets half of the window; the other half stays free", () => {
@@ -119,10 +119,10 @@ test("calls that end while they wait are not sent, and release everything", () =
 });
 
 test("a burst waits as a whole up to the limit, which leaves other shards their turn", () => {
-  const { add, names, refused } = open(2);
+  const { add, names, rejected } = open(2);
   add(1, WAITING_MAX + 2);
   add(2);
-  assert.deepEqual([names(), refused], [["1.0", "2.0"], [`1.${WAITING_MAX + 1}`]]);
+  assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${WAITING_MAX + 1}`]]);
 });
 
 test("a shard that holds half of a large window leaves room in a smaller one", () => {
@@ -136,50 +136,56 @@ test("a shard that holds half of a large window leaves room in a smaller one", (
   assert.equal(queue.open, 2);
 });
 
-test("after a refusal the queue is short, in proportion to the timeout, until the overload has ended", () => {
-  const { queue, sent, refused, add } = open(8);
-  const ask = (askedMs: number, timeoutMs: number, count: number): number => {
-    queue.advance(askedMs);
-    refused.length = 0;
-    for (let i = 0; i < count; i++) {
-      queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs, timeoutMs, isSettled: false, name: "" });
+/** A host that serves one call per millisecond. `offer` adds calls in each millisecond, and counts the rejections. */
+function steadyHost() {
+  const { queue, sent, rejected } = open(8);
+  let nowMs = 0;
+  const offer = (perMs: number, forMs: number, { timeoutMs = 1_000, isStalled = false } = {}): number => {
+    for (const endMs = nowMs + forMs; nowMs < endMs; ) {
+      const served = isStalled ? undefined : sent.shift();
+      if (served !== undefined) queue.answered(served);
+      queue.advance(++nowMs);
+      for (let i = 0; i < perMs; i++) {
+        queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs: nowMs, timeoutMs, isSettled: false, name: "" });
+      }
     }
-    return count - refused.length;
+    return rejected.splice(0).length;
   };
-  /** Answers calls until only one waits. */
-  const serve = (nowMs: number): void => {
-    while (queue.waiting > 1) {
-      queue.answered(sent.shift() as Call);
-      queue.advance(nowMs);
-    }
-  };
-  add(1, 5);
-  assert.equal(ask(200, 1_000, 100), 100, "a burst");
-  assert.equal(ask(300, 1_000, 1), 0);
-  serve(300);
-  assert.equal(ask(310, 500, 100), 3);
-  assert.equal(ask(310, 1_000, 100), 4);
-  assert.equal(ask(310, 5_000, 100), 100, "callers with more patience");
-  serve(320);
-  assert.equal(ask(559, 1_000, 3), 3);
-  assert.equal(ask(560, 1_000, 100), 100);
+  return { queue, offer };
+}
+
+test("under lasting overload calls wait for a tenth of their timeout, until the overload has ended", () => {
+  const { queue, offer } = steadyHost();
+  assert.equal(offer(3, 700), 0, "so far it may be a burst");
+  offer(3, 1_300);
+  assert.ok(Math.abs(offer(3, 1_000) - 2_000) < 10, "the excess is rejected");
+  assert.ok(Math.abs(queue.waiting - 100) < 10, `${queue.waiting} calls wait`);
+  assert.equal(offer(50, 1, { timeoutMs: 1_500 }), 0, "callers with a longer timeout");
+  assert.equal(offer(0, 100) + offer(1, 500), 0);
+  assert.equal(offer(3, 300) + offer(0, 1_000), 0, "the next burst");
 });
 
-test("behind a long queue a call is refused only if it cannot be answered in time", () => {
-  const { queue, sent, refused } = open(1_024, 1e6);
-  const ask = (askedMs: number, count: number): void => {
-    for (let i = 0; i < count; i++) {
-      queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs, timeoutMs: 40_000, isSettled: false, name: "" });
-    }
-  };
-  ask(0, 1_200);
-  // The host answers 50 calls a second.
-  for (let nowMs = 20; nowMs <= 11_000; nowMs += 20) {
-    queue.answered(sent.shift() as Call);
-    queue.advance(nowMs);
-  }
-  ask(11_000, 1_300);
-  assert.equal(refused.length, 0, "the last one is answered after 39 s");
-  ask(11_000, 3_000);
-  assert.ok(refused.length > 1_000, `${refused.length} are refused`);
+test("behind a long queue a call is rejected only if it cannot be answered in time", () => {
+  const { offer } = steadyHost();
+  assert.equal(offer(700, 1) + offer(0, 600) + offer(600, 1), 0);
+  assert.ok(offer(1_000, 1) > 900);
+});
+
+test("a stalled queue is not taken for an overload", () => {
+  const { offer } = steadyHost();
+  assert.equal(offer(1, 700, { isStalled: true }), 0);
+});
+
+test("a burst of repeatable calls may exceed the limit of waiting calls", () => {
+  const { queue, add } = open(2);
+  add(1, WAITING_MAX + 1);
+  assert.deepEqual([queue.sheds(1, 1_000, true), queue.sheds(1, 1_000, false)], [false, true]);
+});
+
+test("two hot shards that fill the window yield a third of it to another shard", () => {
+  const { queue, sent, add, names } = open(12);
+  for (const shardId of [1, 2, 3]) add(shardId, 20);
+  for (const call of sent.splice(0).slice(4, 8)) queue.answered(call);
+  queue.advance(0);
+  assert.deepEqual(names(), ["3.0", "3.1", "3.2", "3.3"]);
 });

@@ -1,7 +1,10 @@
 /**
- * Decides when the calls of a call stream are sent. Calls beyond the window that the host grants wait here, where they
- * cost the host nothing. Shards take turns. Under overload calls are refused if they would wait for longer than
- * their timeout, so that the host only gets calls that it can answer in time.
+ * Decides when the calls to one host are sent. Calls beyond the window that the host grants wait here, where they cost
+ * the host nothing, and shards take turns.
+ *
+ * A burst and a lasting overload begin alike, so calls may at first wait for their whole timeout. A shard is overloaded
+ * once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately unless
+ * their expected wait is short.
  *
  * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
  * open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks,
@@ -9,31 +12,32 @@
  * because the host has to read all of them before a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
+import { NEVER } from "./fate.js";
+import { GRACE_MS } from "./timing.js";
 
-/** A call is sent while less than this is open for its shard, so none is too large. */
+/** A call is sent while less than this is open for its shard, so no call is too large. */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
-/** A new call is accepted until the first waiting call of its shard has waited for this share of the new timeout. */
-const WAIT_SHARE = 0.25;
 /**
- * After that, it is accepted if its expected wait is at most this share of the longest possible wait. Without the margin,
- * a lasting overload keeps the queue at the limit, and most calls are refused only after they have waited.
+ * The share of a timeout for which the queue observes a shard before it changes its verdict. An overload begins no sooner
+ * than the oldest call has waited this long, and ends when no call was rejected for this long.
  */
-const EXPECTED_SHARE = 0.75;
-/** A queued call is refused unless this much of its timeout is left for the host, or half of it if that is less. */
-const HOST_MS = 250;
-/** An overload has ended when no call of its shard was refused for this long. */
-const OVERLOAD_MS = 250;
+const OBSERVED_SHARE = 0.5;
 /**
- * Under overload a shard may queue half a window of calls (about 50 ms of the host's work) for each multiple of this
- * value in their timeout, so a call waits for about a tenth of its timeout.
+ * The share of its timeout that a call may wait under overload. With a fixed time instead, a large pool of callers that
+ * retry would never get out of the overload, however long their timeout.
  */
-const ONE_SHARE_TIMEOUT_MS = 500;
-/** With this many waiting calls in total, new calls are refused for every shard that already has one waiting. */
+const OVERLOAD_WAIT_SHARE = 0.1;
+/** With this many waiting calls in total, a shard that has waiting calls accepts only repeatable calls. */
 export const WAITING_MAX = 131_072;
 
 export interface QueuedCall {
   readonly askedMs: number;
+  /** The time from `askedMs` to the deadline of the whole call. */
   readonly timeoutMs: number;
+  /** Only its timeout limits how many such calls wait: after a rejection for their number, they would wait for a retry. */
+  readonly isRepeatable?: boolean;
+  /** The call is sent as a separate gRPC call, so its bytes count for its shard but not for the stream. */
+  readonly isSeparate?: boolean;
   readonly shardId: ShardId;
   /** Size of the commands or the query. */
   readonly bytes: number;
@@ -51,8 +55,10 @@ interface Shard<Call> {
   openBytes: number;
   readonly waiting: Fifo<Call>;
   waitingWeight: number;
-  /** The longest timeout of the calls that were refused in the current overload, and the time when that ends. */
-  refusedTimeoutMs: number;
+  /** When the host last served a call of this shard. */
+  servedMs: number;
+  /** The longest timeout of the calls that were rejected in the current overload, and the time when the overload ends. */
+  rejectedTimeoutMs: number;
   overloadEndMs: number;
 }
 
@@ -79,15 +85,15 @@ class Fifo<T> {
     return this.#out.pop();
   }
 
-  forEach(visit: (item: T) => void): void {
+  visitAll(visit: (item: T) => void): void {
     this.#out.forEach(visit);
     this.#in.forEach(visit);
   }
 }
 
 export class CallQueue<Call extends QueuedCall> {
-  readonly #send: (call: Call) => void;
-  readonly #refuse: (call: Call) => void;
+  readonly #send: (call: Call, nowMs: number) => void;
+  readonly #reject: (call: Call) => void;
   readonly #shards = new Map<ShardId, Shard<Call>>();
   /** Shards with waiting calls. The first one is next. */
   #turns: Shard<Call>[] = [];
@@ -97,9 +103,10 @@ export class CallQueue<Call extends QueuedCall> {
   #waiting = 0;
   /** Does not advance while calls are added, so a burst is accepted as a whole. */
   #nowMs = 0;
+  #servedMs = NEVER;
 
-  constructor(send: (call: Call) => void, refuse: (call: Call) => void) {
-    this.#refuse = refuse;
+  constructor(send: (call: Call, nowMs: number) => void, reject: (call: Call) => void) {
+    this.#reject = reject;
     this.#send = send;
   }
 
@@ -113,12 +120,12 @@ export class CallQueue<Call extends QueuedCall> {
     return this.#open;
   }
 
-  /** Sends the call, keeps it until the window has room, or refuses it. */
+  /** Sends the call, keeps it until it fits into the window, or rejects it. */
   add(call: Call): void {
     const shard = this.#shardOf(call.shardId);
     const { first } = shard.waiting;
-    if (this.#waiting === 0 && this.#hasRoom(call) && this.#maySend(shard)) this.#start(shard, call);
-    else if (this.sheds(call.shardId, call.timeoutMs)) this.#refuse(call);
+    if (this.#waiting === 0 && this.#fits(call) && this.#maySend(shard)) this.#start(shard, call);
+    else if (this.sheds(call.shardId, call.timeoutMs, call.isRepeatable)) this.#reject(call);
     else {
       this.#waiting += 1;
       call.ahead = shard.open + shard.waitingWeight;
@@ -130,23 +137,29 @@ export class CallQueue<Call extends QueuedCall> {
     }
   }
 
-  /** True if a new call must be refused. It then counts as refused, so the caller need not create it. */
-  sheds(shardId: ShardId, timeoutMs: number): boolean {
+  /** True if a new call must be rejected. It then counts as rejected, so the caller need not create it. */
+  sheds(shardId: ShardId, timeoutMs: number, isRepeatable = false): boolean {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
     const first = shard?.waiting.first;
-    if (shard === undefined || first === undefined || !this.#isOverloaded(shard, first, timeoutMs)) return false;
-    this.#noteRefusal(shard, timeoutMs);
+    if (shard === undefined || first === undefined) return false;
+    const isFull = !isRepeatable && this.#waiting >= WAITING_MAX;
+    if (!isFull && !this.#wouldWaitTooLong(shard, first, timeoutMs)) return false;
+    this.#noteRejection(shard, timeoutMs);
     return true;
   }
 
-  /** The host has answered, so `call` leaves the window. */
-  answered(call: Call): void {
+  /** The host has answered, so `call` leaves the window. `isServed` is false for a transient error, such as a timeout. */
+  answered(call: Call, isServed = true): void {
     const shard = this.#shardOf(call.shardId);
+    if (isServed) {
+      shard.servedMs = this.#nowMs;
+      this.#servedMs = this.#nowMs;
+    }
     this.#open -= this.#countedOf(shard);
     shard.open -= call.weight;
     this.#open += this.#countedOf(shard);
     shard.openBytes -= call.bytes;
-    this.#openBytes -= call.bytes;
+    this.#openBytes -= streamBytesOf(call);
     this.#forgetIfIdle(shard);
   }
 
@@ -168,10 +181,12 @@ export class CallQueue<Call extends QueuedCall> {
     let skipped = 0;
     for (let shard = this.#turns[0]; shard !== undefined && skipped < this.#turns.length; shard = this.#turns[0]) {
       const call = this.#nextOf(shard);
-      // A large command blocks the queue until there is room for it. Otherwise smaller ones would pass it forever.
-      if (call !== undefined && !this.#hasRoom(call)) return;
+      if (call !== undefined && this.#isWindowFull) return;
+      const isReady = call !== undefined && this.#maySend(shard);
+      // A large command blocks the queue until it fits. Otherwise smaller commands would pass it forever.
+      if (isReady && !this.#fits(call)) return;
       this.#turns.shift();
-      if (call !== undefined && this.#maySend(shard)) {
+      if (isReady) {
         this.#leaveQueue(shard, call);
         skipped = 0;
         this.#start(shard, call);
@@ -188,8 +203,8 @@ export class CallQueue<Call extends QueuedCall> {
       if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call.timeoutMs)) return call;
       this.#leaveQueue(shard, call);
       if (call.isSettled) continue;
-      this.#noteRefusal(shard, call.timeoutMs);
-      this.#refuse(call);
+      this.#noteRejection(shard, call.timeoutMs);
+      this.#reject(call);
     }
     return undefined;
   }
@@ -201,35 +216,38 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * Estimates the wait of a new call by that of the first one, whose predecessors have all been sent. They count as
-   * answered, so the estimate errs towards accepting.
+   * Estimates the wait of a new call from the wait of the oldest call, whose predecessors have all been sent. They count
+   * as answered, so the estimate errs towards accepting.
    */
-  #isTooLate(shard: Shard<Call>, first: Call, timeoutMs: number): boolean {
+  #wouldWaitTooLong(shard: Shard<Call>, first: Call, timeoutMs: number): boolean {
     const waitedMs = this.#nowMs - first.askedMs;
-    if (waitedMs <= timeoutMs * WAIT_SHARE) return false;
     const expectedMs = (waitedMs * (shard.open + shard.waitingWeight)) / Math.max(1, first.ahead ?? 0);
-    return expectedMs > waitMaxMs(timeoutMs) * EXPECTED_SHARE;
+    const isOverloaded = this.#nowMs < shard.overloadEndMs && timeoutMs <= shard.rejectedTimeoutMs;
+    if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
+    // A queue that is stalled, as during an election, says nothing about the throughput that follows.
+    const isMeasured = waitedMs > timeoutMs * OBSERVED_SHARE && this.#progressMsOf(shard) > first.askedMs;
+    return isMeasured && expectedMs > waitMaxMs(timeoutMs);
   }
 
-  /**
-   * A long queue absorbs a burst. Under lasting overload it only adds latency, and its calls survive garbage
-   * collections just to be refused. So after a refusal the queue holds calls for a tenth of their timeout.
-   * With a fixed length, retrying callers with long timeouts would never get out of the overload.
-   */
-  #isOverloaded(shard: Shard<Call>, first: Call, timeoutMs: number): boolean {
-    if (this.#waiting >= WAITING_MAX || this.#isTooLate(shard, first, timeoutMs)) return true;
-    const isShedding = this.#nowMs < shard.overloadEndMs && timeoutMs <= shard.refusedTimeoutMs;
-    return isShedding && shard.waiting.length >= this.#shareOfShard * Math.max(1, timeoutMs / ONE_SHARE_TIMEOUT_MS);
+  /** A shard that has used up its share waits for its own calls. Any other shard waits for the whole window. */
+  #progressMsOf(shard: Shard<Call>): number {
+    return this.#maySend(shard) ? this.#servedMs : shard.servedMs;
   }
 
-  #noteRefusal(shard: Shard<Call>, timeoutMs: number): void {
-    const isLasting = this.#nowMs < shard.overloadEndMs;
-    shard.refusedTimeoutMs = isLasting ? Math.max(shard.refusedTimeoutMs, timeoutMs) : timeoutMs;
-    shard.overloadEndMs = this.#nowMs + OVERLOAD_MS;
+  #noteRejection(shard: Shard<Call>, timeoutMs: number): void {
+    // Callers with short timeouts must not prolong an overload for the callers with longer timeouts.
+    if (this.#nowMs < shard.overloadEndMs && timeoutMs < shard.rejectedTimeoutMs * OBSERVED_SHARE) return;
+    shard.rejectedTimeoutMs =
+      this.#nowMs < shard.overloadEndMs ? Math.max(shard.rejectedTimeoutMs, timeoutMs) : timeoutMs;
+    shard.overloadEndMs = this.#nowMs + timeoutMs * OBSERVED_SHARE;
   }
 
-  forEachWaiting(call: (call: Call) => void): void {
-    for (const { waiting } of this.#turns) waiting.forEach(call);
+  /** `progressMs` is when the host last served a call for which the visited call had to wait. */
+  forEachWaiting(visit: (call: Call, progressMs: number) => void): void {
+    for (const shard of this.#turns) {
+      const progressMs = this.#progressMsOf(shard);
+      shard.waiting.visitAll((call) => visit(call, progressMs));
+    }
   }
 
   /** Removes all calls that are not sent. */
@@ -244,15 +262,22 @@ export class CallQueue<Call extends QueuedCall> {
     return calls;
   }
 
-  #hasRoom({ bytes }: Call): boolean {
-    return this.#open === 0 || (this.#open < this.#window.calls && this.#openBytes + bytes <= this.#window.bytes);
+  get #isWindowFull(): boolean {
+    return this.#open > 0 && this.#open >= this.#window.calls;
   }
 
-  #maySend(shard: Shard<Call>): boolean {
-    return this.#roomOf(shard) > 0 && shard.openBytes < SHARD_WINDOW_BYTES;
+  #fits(call: Call): boolean {
+    return this.#open === 0 || (!this.#isWindowFull && this.#openBytes + streamBytesOf(call) <= this.#window.bytes);
   }
 
-  #roomOf({ open }: Shard<Call>): number {
+  /** Waiting shards get equal shares. Otherwise two hot shards would take back every slot that a third shard frees. */
+  #maySend({ open, openBytes }: Shard<Call>): boolean {
+    return (
+      open === 0 || (open * Math.max(2, this.#turns.length) < this.#window.calls && openBytes < SHARD_WINDOW_BYTES)
+    );
+  }
+
+  #freeSlotsOf({ open }: Shard<Call>): number {
     return this.#shareOfShard - open;
   }
 
@@ -261,16 +286,16 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #countedOf(shard: Shard<Call>): number {
-    return shard.open + Math.min(0, this.#roomOf(shard));
+    return shard.open + Math.min(0, this.#freeSlotsOf(shard));
   }
 
   #start(shard: Shard<Call>, call: Call): void {
-    call.weight = Math.min(call.weight, this.#roomOf(shard));
+    call.weight = Math.min(call.weight, this.#freeSlotsOf(shard));
     shard.open += call.weight;
     this.#open += call.weight;
     shard.openBytes += call.bytes;
-    this.#openBytes += call.bytes;
-    this.#send(call);
+    this.#openBytes += streamBytesOf(call);
+    this.#send(call, Math.max(call.askedMs, this.#nowMs));
   }
 
   #forgetIfIdle(shard: Shard<Call>): void {
@@ -286,7 +311,8 @@ export class CallQueue<Call extends QueuedCall> {
         openBytes: 0,
         waiting: new Fifo(),
         waitingWeight: 0,
-        refusedTimeoutMs: 0,
+        servedMs: NEVER,
+        rejectedTimeoutMs: 0,
         overloadEndMs: 0,
       };
       this.#shards.set(shardId, shard);
@@ -295,6 +321,11 @@ export class CallQueue<Call extends QueuedCall> {
   }
 }
 
+function streamBytesOf({ isSeparate, bytes }: QueuedCall): number {
+  return isSeparate === true ? 0 : bytes;
+}
+
+/** With less time left, sending a call would only turn a rejection into an unknown outcome. */
 function waitMaxMs(timeoutMs: number): number {
-  return timeoutMs - Math.min(HOST_MS, timeoutMs / 2);
+  return timeoutMs - Math.min(GRACE_MS, timeoutMs / 2);
 }

@@ -6,30 +6,43 @@ import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import type { CallsReplySent } from "../../wire/index.js";
+import type { CallsReplySent, CallsRequestSent } from "../../wire/index.js";
 import { SHARD_WINDOW_BYTES } from "./call-queue.js";
 import type { Connection } from "./connection.js";
+import { NEVER } from "./fate.js";
 import { HostLink } from "./host-link.js";
 import { Liveness } from "./liveness.js";
-import type { Question } from "./open-calls.js";
+import type { Question, RepeatableCall } from "./open-calls.js";
 
 const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
+
+function parentOf({ propose }: Question, endMs: number, remainingMs: number): RepeatableCall {
+  return {
+    endMs,
+    remainingMs,
+    holdUntilMs: propose ? NEVER : endMs - 1_000,
+    onHeld() {},
+    onAbandoned() {},
+    onLateAnswer() {},
+  };
+}
 
 function openLink(t: TestContext, { greets = true, answersPings = true, accepts = false } = {}) {
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
   const streams: PassThrough[] = [];
+  const written: CallsRequestSent[] = [];
   const openCalls = () => {
     const stream = new PassThrough({ objectMode: true });
     if (streams.push(stream) > 1 || greets) stream.push(GREETING);
     const cancel = () => stream.destroy(Object.assign(new Error(), { code: 1, details: "" }));
-    return Object.assign(stream, { write: () => true, cancel });
+    return Object.assign(stream, { write: (message: CallsRequestSent) => written.push(message), cancel });
   };
   const env = REAL_CLIENT_ENV;
   const liveness = new Liveness(env, {
     ping: async () => answersPings,
-    hasMoved: () => false,
+    hadTraffic: () => false,
     acceptsConnection: async () => accepts,
   });
   const connection = { address: "host", env, liveness, channel: { openCalls }, ready: async () => {}, silence() {} };
@@ -37,10 +50,11 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
   return {
     link,
     streams,
+    written,
     propose: (timeoutMs: number) => link.ask(1, { propose: { shardId: 1 } }, { timeoutMs }).catch((error) => error),
     /** One attempt of 2 s of a call that has `callMs`. Resolves to the time at which it ended, and how. */
     attempt: (question: Question, callMs: number) =>
-      link.ask(1, question, { timeoutMs: 2_000, endMs: nowMs + callMs }).then(
+      link.ask(1, question, { timeoutMs: 2_000, parent: parentOf(question, nowMs + callMs, callMs) }).then(
         () => `answer at ${nowMs}`,
         () => `timeout at ${nowMs}`,
       ),
@@ -120,10 +134,10 @@ for (const [what, accepts, expected] of [
   });
 }
 
-test("large commands have a window for each shard, and one that ends while it waits was not sent", async (t) => {
+test("large commands wait for the window of their shard, and one that ends while it waits was not sent", async (t) => {
   const { link, pass } = openLink(t);
   const sent: { shardId: number; timeoutMs: number; answer: (reply: object) => void }[] = [];
-  t.mock.method(link, "call", (_: unknown, { shardId }: { shardId: number }, { timeoutMs }: { timeoutMs: number }) => {
+  t.mock.method(link, "call", (_: unknown, { shardId, timeoutMs }: { shardId: number; timeoutMs: number }) => {
     return new Promise((answer) => sent.push({ shardId, timeoutMs, answer }));
   });
   const command = new Uint8Array(SHARD_WINDOW_BYTES / 2);
@@ -143,4 +157,29 @@ test("large commands have a window for each shard, and one that ends while it wa
     sent.map(({ shardId, timeoutMs }) => `${shardId}: ${timeoutMs}`),
     ["1: 9000", "1: 9000", "2: 9000", "1: 8000"],
   );
+});
+
+test("the next message tells the host how many calls the queue has rejected", async (t) => {
+  const { link, written, propose, pass } = openLink(t);
+  for (let count = 0; count < 53; count++) void propose(500);
+  for (const shardId of [2, 3]) {
+    await pass(600);
+    void link.ask(shardId, { propose: { shardId } }, { timeoutMs: 60_000 });
+  }
+  await pass(50);
+  assert.deepEqual(
+    written.map(({ shed }) => shed),
+    [null, [{ shardId: 1, calls: 3 }], null],
+  );
+});
+
+test("a queued attempt keeps its place while the host serves its shard, and moves when that stops", async (t) => {
+  const { streams, attempt, pass } = openLink(t);
+  const last = Array.from({ length: 60 }, () => attempt({ read: {} }, 10_000)).at(-1);
+  for (const id of [1, 2, 3]) {
+    await pass(1_000);
+    streams[0]?.push({ ...GREETING, answers: [{ id, read: {} }] });
+  }
+  await pass(3_000);
+  assert.equal(await last, "timeout at 5000");
 });

@@ -11,11 +11,12 @@ import type { CallsDuplex } from "../../access/index.js";
 import { MalformedError } from "../../codec/bytes.js";
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { OpError } from "../../errors.js";
+import { isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { outsideWindow } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
+import { leaveStream } from "../../wire/grpc.js";
 import {
   type AnswerSent,
   type CallsReplySent,
@@ -24,8 +25,9 @@ import {
   errorWithOutcome,
   opErrorOf,
 } from "../../wire/index.js";
-import { CallQueue } from "./call-queue.js";
+import { CallQueue, WAITING_MAX } from "./call-queue.js";
 import type { Connection } from "./connection.js";
+import { decideFate } from "./fate.js";
 import { Gathering, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
@@ -33,6 +35,7 @@ import {
   isPacked,
   leaderOf,
   type ObjectReply,
+  OpenCall,
   objectReplyOf,
   ownBytes,
   type PackedCall,
@@ -40,19 +43,28 @@ import {
   replyOf,
   type Settler,
   type SingleCall,
+  type SingleTransport,
   singleCall,
   singleToWire,
-  Waiting,
 } from "./open-calls.js";
+import { CONNECT_MS, POLL_MS } from "./timing.js";
 
-/** The refusal of a call that would wait too long in this client. */
+/** The rejection of a call that would wait too long in this client. */
 export class BacklogError extends OpError {
-  constructor() {
+  readonly #isStalled: boolean;
+
+  /** The queue makes no progress, so another host may be able to serve the call. Otherwise the shard is overloaded. */
+  get isStalled(): boolean {
+    return this.#isStalled;
+  }
+
+  constructor(isStalled = false) {
     super("DL_ERR_SYSTEM_BUSY", "more calls wait in this client than it can send within their timeout");
+    this.#isStalled = isStalled;
   }
 }
 
-/** The refusal of a host that is older than the release before. The call was not sent. */
+/** The error for a host that is older than the previous release. The call was not sent. */
 export class OldHostError extends OpError {
   constructor(address: string) {
     super("DL_ERR_VERSION", `${address} ${outsideWindow(undefined)}`);
@@ -74,15 +86,8 @@ export class SilenceError extends OpError {
   }
 }
 
-/** How often timeouts are checked. */
-const TICK_MS = 50;
 /** Streams without calls end after this time, because they would keep the process alive. */
 const IDLE_MS = 1_000;
-/**
- * A stream that owes a reply for this long, while its host is heard, is mute: a proxy has lost it. The time must exceed
- * the time after which a host counts as silent. Ticks are counted, so that a pause of this process does not count.
- */
-const MUTE_TICKS = 3_000 / TICK_MS;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 
@@ -94,8 +99,8 @@ export class CallStream {
   readonly #connection: Connection;
   readonly #leaveLiveness: () => void;
   readonly #queue = new CallQueue<Call>(
-    (call) => this.#send(call),
-    (call) => this.#refuse(call),
+    (call, nowMs) => this.#send(call, nowMs),
+    (call) => this.#rejectSoon(call),
   );
   /** Calls that are sent and not answered, by id. */
   #open = new Map<number, SingleCall | CallBlock>();
@@ -107,12 +112,17 @@ export class CallStream {
   #outgoing: (SingleCall | CallBlock)[] = [];
   #outgoingBytes = 0;
   #outgoingWeight = 0;
+  /** The part of the window that separate gRPC calls use. */
+  #separateWeight = 0;
   readonly #gathering = new Gathering();
   /** Set while the outgoing calls wait for more. */
   #wait: TimerHandle | undefined;
   #isScheduled = false;
   #lastId = 0;
-  #refused: Pick<Call, "reject">[] = [];
+  #rejected: Pick<Call, "reject">[] = [];
+  /** The number of calls of each shard that were rejected since the last message. The host reports them to operators. */
+  readonly #shed = new Map<ShardId, number>();
+  #ticks = 0;
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
   /** True until the first reply, and from the timeout of a call that was sent until the next reply. */
@@ -131,7 +141,7 @@ export class CallStream {
         if (connection.leavesSilent) this.#rejectWaiting(connection.silence());
       },
     });
-    this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());
+    this.#timer = this.#env.timers.every(POLL_MS, () => this.#tick());
   }
 
   /**
@@ -167,26 +177,27 @@ export class CallStream {
   }
 
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
-  ask<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
+  ask<T>(shardId: ShardId, question: Question, limit: CallLimit, transport: SingleTransport<T>): Promise<T> {
     if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
-    return new Promise((resolve, reject) => {
-      const settler = { resolve: (answer: AnswerSent) => resolve(convert(answer)), reject };
-      this.#add(singleCall(shardId, question, settler, limit), limit.signal);
+    return new Promise<T>((resolve, reject) => {
+      const call = singleCall(shardId, question, { resolve, reject }, limit);
+      call.transport = transport;
+      this.#add(call, limit.signal);
     });
   }
 
   /** Like `ask`, in a block. Needs a call that `isPackable`. */
   askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
-    const call = new Waiting(content.shardId, content, settler, limit);
+    const call = new OpenCall(content.shardId, content, settler, limit);
     call.bytes = content.args.length;
     if (this.#takesBlocks) this.#add(call, limit.signal);
     else call.reject(new OldHostError(this.#connection.address));
   }
 
-  /** The end of a call that the queue would refuse, without the cost of creating the call. */
-  refusal(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
+  /** The result of a call that the queue would reject, without the cost of creating the call. */
+  rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     if (!this.#queue.sheds(shardId, timeoutMs)) return undefined;
-    return new Promise((_resolve, reject) => this.#refuse({ reject }));
+    return new Promise((_resolve, reject) => this.#rejectSoon({ shardId, reject }));
   }
 
   #add(call: Call, signal: AbortSignal | undefined): void {
@@ -194,20 +205,27 @@ export class CallStream {
     else if (signal?.aborted === true) call.reject(new OpError("DL_ERR_ABORTED"));
     else {
       if (signal !== undefined) call.cancelWith(signal);
-      call.askedMs = this.#env.now();
+      call.onQueued(this.#env);
       this.#queue.add(call);
     }
   }
 
   /** Closes the stream. Calls that are sent and not answered end `unknown`. */
   close(): void {
-    this.#duplex.cancel();
+    if (this.#isMute) this.#duplex.cancel();
+    else leaveStream(this.#duplex);
     this.#end(new OpError("DL_ERR_CANCELED", "the client was closed"));
   }
 
-  #send(call: Call): void {
+  #send(call: Call, nowMs: number): void {
     call.isSent = true;
+    call.startedMs = nowMs;
     if (!isPacked(call)) {
+      const separate = call.transport?.sendSeparately?.(call.leftMs(nowMs));
+      if (separate !== undefined) {
+        void this.#awaitSeparate(call, separate);
+        return;
+      }
       // Later calls for the shard must not overtake this one in an earlier block.
       if (this.#lastBlocks.size > 0) this.#lastBlocks.delete(call.shardId);
       this.#begin(call);
@@ -222,15 +240,32 @@ export class CallStream {
     else if (!this.#isScheduled && (this.#wait === undefined || this.#waitMs() === 0)) this.#schedule();
   }
 
+  /** A separate call has its own timer, and outlives the stream. */
+  async #awaitSeparate(call: SingleCall, answer: Promise<AnswerSent>): Promise<void> {
+    let isServed = true;
+    this.#separateWeight += call.weight;
+    try {
+      call.resolve(call.transport?.convert(await answer));
+    } catch (error) {
+      isServed = !isOpError(error) || !error.retryable;
+      call.reject(error);
+    }
+    this.#separateWeight -= call.weight;
+    this.#usedMs = this.#env.now();
+    this.#queue.answered(call, isServed);
+    this.#queue.advance(this.#usedMs);
+  }
+
   #begin(sent: SingleCall | CallBlock): void {
     this.#lastId += 1;
     this.#open.set(this.#lastId, sent);
     this.#outgoing.push(sent);
   }
 
-  /** Refuses at the end of the turn. Otherwise a caller that retries at once would keep all answers from arriving. */
-  #refuse(call: Pick<Call, "reject">): void {
-    this.#refused.push(call);
+  /** Rejects at the end of the turn. Otherwise a caller that retries immediately would keep all answers from arriving. */
+  #rejectSoon(call: Pick<Call, "shardId" | "reject">): void {
+    this.#shed.set(call.shardId, (this.#shed.get(call.shardId) ?? 0) + 1);
+    this.#rejected.push(call);
     this.#schedule();
   }
 
@@ -242,22 +277,22 @@ export class CallStream {
       const waitMs = this.#waitMs();
       if (waitMs === 0) this.#flush();
       else if (this.#outgoing.length > 0) this.#wait ??= this.#env.timers.after(waitMs, () => this.#flush());
-      if (this.#refused.length === 0) return;
+      if (this.#rejected.length === 0) return;
       // Shared, because creating an error costs more than a whole call.
-      const error = this.#backlogError();
-      for (const call of this.#refused) call.reject(error);
-      this.#refused = [];
+      const error = this.#backlogError(false);
+      for (const call of this.#rejected) call.reject(error);
+      this.#rejected = [];
     });
   }
 
   /** The calls that a silent host leaves unanswered fill its window, however few the client makes. */
-  #backlogError(): OpError {
-    return this.#connection.silence() ?? new BacklogError();
+  #backlogError(isStalled: boolean): OpError {
+    return this.#connection.silence() ?? new BacklogError(isStalled);
   }
 
   /** How long the outgoing calls may wait for more. */
   #waitMs(): number {
-    return this.#gathering.waitMs(this.#outgoingWeight, this.#queue.open - this.#outgoingWeight);
+    return this.#gathering.waitMs(this.#outgoingWeight, this.#queue.open - this.#separateWeight - this.#outgoingWeight);
   }
 
   #flush(): void {
@@ -269,10 +304,17 @@ export class CallStream {
     const calls = this.#outgoing.map((sent, i) =>
       sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleToWire(sent, firstId + i, nowMs),
     );
-    this.#duplex.write({ calls } satisfies CallsRequestSent);
+    this.#duplex.write({ calls, shed: this.#takeShed() } satisfies CallsRequestSent);
     this.#outgoing = [];
     this.#outgoingBytes = 0;
     this.#outgoingWeight = 0;
+  }
+
+  #takeShed(): NonNullable<CallsRequestSent["shed"]> | null {
+    if (this.#shed.size === 0) return null;
+    const shed = [...this.#shed].map(([shardId, calls]) => ({ shardId, calls }));
+    this.#shed.clear();
+    return shed;
   }
 
   #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks }: CallsReplySent): void {
@@ -305,10 +347,13 @@ export class CallStream {
     if (answer.more === true) return false;
     // A forwarder that names a silent host does not answer for it.
     call.isAnswered = !call.content.forward || error?.code !== "DL_ERR_UNREACHABLE";
-    this.#queue.answered(call);
+    this.#queue.answered(call, !error?.retryable);
     if (error) call.reject(errorFromWire(error));
-    else if (call.parts === undefined) call.resolve(answer);
-    else call.resolve({ ...answer, read: { ...read, data: Buffer.concat(call.parts) } });
+    else {
+      const whole =
+        call.parts === undefined ? answer : { ...answer, read: { ...read, data: Buffer.concat(call.parts) } };
+      call.resolve(call.transport?.convert(whole));
+    }
     return true;
   }
 
@@ -322,17 +367,18 @@ export class CallStream {
       });
     } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectReplyOf(answer));
     else {
-      const refusal = errorFromWire(error);
-      for (const at of position ? [position - 1] : block.calls.keys()) this.#answered(block, at)?.reject(refusal);
+      const failure = errorFromWire(error);
+      for (const at of position ? [position - 1] : block.calls.keys())
+        this.#answered(block, at, !failure.retryable)?.reject(failure);
     }
     return block.isAnswered;
   }
 
-  #answered(block: CallBlock, position: number): PackedCall | undefined {
+  #answered(block: CallBlock, position: number, isServed = true): PackedCall | undefined {
     const call = block.take(position);
     if (call === undefined) return undefined;
     call.isAnswered = true;
-    this.#queue.answered(call);
+    this.#queue.answered(call, isServed);
     return call;
   }
 
@@ -367,30 +413,11 @@ export class CallStream {
     // answered calls alive until a full garbage collection. A new Map ends the chain.
     this.#open = new Map(this.#open);
     const nowMs = this.#env.now();
-    let hanging = 0;
-    const check = (call: Call | undefined): void => {
-      if (call === undefined) return;
-      if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
-      if (call.isSettled || call.askedMs + call.limitMs > nowMs) return;
-      if (nowMs < call.endMs && this.#connection.liveness.isMoving(call.limitMs)) return;
-      if (runsOnOneHost(call) && this.#connection.liveness.mayBeRunning(call.askedMs, call.endMs)) return;
-      this.#owesReply = true;
-      call.reject(new SilenceError(call));
-    };
-    for (const sent of this.#open.values()) {
-      if (sent instanceof CallBlock) sent.calls.forEach(check);
-      else check(sent);
-    }
-    this.#gathering.tick(hanging);
+    this.#checkSent(nowMs);
     this.#queue.advance(nowMs);
-    // The queue only looks at its first calls, which may have longer timeouts than those behind them.
-    let late: OpError | undefined;
-    this.#queue.forEachWaiting((call) => {
-      if (call.isSettled || call.askedMs + call.timeoutMs > nowMs) return;
-      late ??= this.#backlogError();
-      call.reject(late);
-    });
-    const isIdle = this.#open.size === 0 && this.#queue.waiting === 0;
+    // A very long queue is checked less often, so that the checks take a bounded share of the time.
+    if (++this.#ticks % Math.ceil(this.#queue.waiting / WAITING_MAX) === 0) this.#checkWaiting(nowMs);
+    const isIdle = this.#open.size === 0 && this.#separateWeight === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
       this.#isEnded = true;
       this.#duplex.end();
@@ -398,7 +425,46 @@ export class CallStream {
     this.#leaveIfMute();
   }
 
-  /** Later calls get another stream. The open calls keep their time, because the host may only be slow. */
+  #checkSent(nowMs: number): void {
+    const { state, trafficMs } = this.#connection.liveness;
+    let hanging = 0;
+    const check = (call: Call | undefined): void => {
+      if (call === undefined) return;
+      if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
+      const fate = call.isSettled ? "wait" : decideFate(call, state, trafficMs, nowMs);
+      if (fate === "hold") call.parent?.onHeld();
+      else if (fate !== "wait") {
+        this.#owesReply = true;
+        call.parent?.onAbandoned();
+        call.reject(new SilenceError(call));
+      }
+    };
+    for (const sent of this.#open.values()) {
+      if (sent instanceof CallBlock) sent.calls.forEach(check);
+      else check(sent);
+    }
+    this.#gathering.tick(hanging);
+  }
+
+  /** The queue itself checks only its oldest calls, which may have longer timeouts than the calls behind them. */
+  #checkWaiting(nowMs: number): void {
+    const { state } = this.#connection.liveness;
+    let stalled: OpError | undefined;
+    this.#queue.forEachWaiting((call, progressMs) => {
+      const fate = call.isSettled ? "wait" : decideFate(call, state, progressMs, nowMs);
+      if (fate === "fail") this.#rejectSoon(call);
+      else if (fate === "move") {
+        stalled ??= this.#backlogError(true);
+        call.reject(stalled);
+      }
+    });
+  }
+
+  /**
+   * A stream is mute if it owes a reply for longer than connecting takes, while its host answers pings: a proxy has lost
+   * the stream. Ticks are counted, so that a pause of this process does not count. Later calls get another stream. The
+   * open calls keep their time, because the host may only be slow.
+   */
   #leaveIfMute(): void {
     const { liveness, isClosed } = this.#connection;
     if (this.#isMute) {
@@ -408,18 +474,13 @@ export class CallStream {
     }
     if (!this.#owesReply) return;
     const isOpening = this.#usedMs === Number.POSITIVE_INFINITY;
-    this.#owingTicks = liveness.isSilent() || (isOpening && liveness.isMoving()) ? 0 : this.#owingTicks + 1;
-    if (this.#owingTicks < MUTE_TICKS) return;
+    this.#owingTicks = liveness.isSilent() || (isOpening && liveness.hasTraffic) ? 0 : this.#owingTicks + 1;
+    if (this.#owingTicks * POLL_MS < CONNECT_MS) return;
     this.#flush();
     this.#isMute = true;
     this.#isEnded = true;
     this.#rejectWaiting(notSent("the host does not answer on its call stream"));
   }
-}
-
-/** True for reads and calls of objects. Every replica applies a proposal, so repeating one blocks no further host. */
-function runsOnOneHost(call: Call): boolean {
-  return isPacked(call) || Boolean(call.content.read ?? call.content.objectCall);
 }
 
 /** The calls that are not answered yet. */

@@ -1,13 +1,11 @@
-/** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
+/** The channel of this process to one host, and whether the host responds on it. HostLinks can share one. */
+
 import { type Access, clientEnvOf, type HostChannel, openChannel } from "../../access/index.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { detailOf, isOpError, OpError } from "../../errors.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Liveness } from "./liveness.js";
-
-/** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
-export const CONNECT_MS = 3_000;
-const PING_MS = 5_000;
+import { CONNECT_MS } from "./timing.js";
 
 /** A call was not sent, or a watch has ended, because its host does not even answer pings. */
 export class SilentHostError extends OpError {
@@ -33,7 +31,7 @@ export class Connection {
     this.channel = openChannel(address, access);
     this.liveness = new Liveness(this.env, {
       ping: () => this.#ping(),
-      hasMoved: this.channel.watchTraffic(),
+      hadTraffic: this.channel.watchTraffic(),
       onSilent,
       acceptsConnection: onSilent && (() => this.channel.probe(CONNECT_MS)),
     });
@@ -67,7 +65,7 @@ export class Connection {
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
   }
 
-  /** Checks that the host is heard until `answer` settles. */
+  /** Checks that the host responds until `answer` settles. */
   awaiting<T>(answer: Promise<T>): Promise<T> {
     return answer.finally(this.liveness.add({ isWaiting: () => true, onSilent: () => {} }));
   }
@@ -80,10 +78,10 @@ export class Connection {
     else this.channel.close();
   }
 
-  /** A refusal is an answer, too. */
+  /** A rejection is an answer, too. */
   async #ping(): Promise<boolean> {
     try {
-      await this.channel.call(NODE_HOST_SERVICE.ping, {}, { timeoutMs: PING_MS, signal: this.#closed.signal });
+      await this.channel.call(NODE_HOST_SERVICE.ping, {}, { timeoutMs: CONNECT_MS, signal: this.#closed.signal });
       return true;
     } catch (error) {
       return isOpError(error) && error.code !== "DL_ERR_TIMEOUT" && error.code !== "DL_ERR_UNREACHABLE";

@@ -2,6 +2,7 @@
  * HostClient: calls one NodeHost over gRPC. A failed call rejects with an OpError whose `outcome` says whether it had
  * an effect. It never retries; ShardClient does, where that is safe.
  */
+
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
@@ -21,15 +22,9 @@ import {
   registryChangeFromWire,
 } from "../../wire/index.js";
 import { Connection } from "./connection.js";
-import {
-  attemptLimitOf,
-  type ClientCallOptions,
-  checkUint,
-  DEFAULT_TIMEOUT_MS,
-  HostLink,
-  limitOf,
-} from "./host-link.js";
+import { attemptLimitOf, type ClientCallOptions, checkUint, HostLink, limitOf } from "./host-link.js";
 import { type ObjectReply, objectCallOf, objectReplyOf, ownBytes, type Settler } from "./open-calls.js";
+import { DEFAULT_TIMEOUT_MS } from "./timing.js";
 
 export type { ClientCallOptions } from "./host-link.js";
 
@@ -218,7 +213,7 @@ export class HostClient {
     settler: Settler<ObjectReply>,
   ): void {
     try {
-      this.#link.askObject(call, limitOf(timeoutMs, signal, settler.endMs), settler);
+      this.#link.askObject(call, limitOf(timeoutMs, signal, settler.parent), settler);
     } catch (error) {
       settler.reject(error);
     }
@@ -233,8 +228,12 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     const objectList = { ...listing, shardId, timeoutMs };
     const question = address === undefined ? { objectList } : { forward: { address, objectList } };
-    const { objectList: reply } = await this.#link.ask(shardId, question, attemptLimitOf(timeoutMs, options));
-    return reply?.keys ?? [];
+    return await this.#link.askFor(
+      shardId,
+      question,
+      attemptLimitOf(timeoutMs, options),
+      (answer) => answer.objectList?.keys ?? [],
+    );
   }
 
   /**
@@ -276,14 +275,14 @@ export class HostClient {
     return await this.#link.call(
       NODE_HOST_SERVICE.openSession,
       { shardId, timeoutMs },
-      limitOf(timeoutMs, options?.signal),
+      attemptLimitOf(timeoutMs, options),
     );
   }
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
   async closeSession(session: SessionState, options?: ClientCallOptions): Promise<void> {
     const timeoutMs = this.#timeoutOf(options);
-    await this.#link.call(NODE_HOST_SERVICE.closeSession, { session, timeoutMs }, limitOf(timeoutMs, options?.signal));
+    await this.#link.call(NODE_HOST_SERVICE.closeSession, { session, timeoutMs }, attemptLimitOf(timeoutMs, options));
   }
 
   /** The host's report about itself and its replicas. */

@@ -11,10 +11,9 @@ import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-order.js";
+import { RESPONSE_MS } from "./timing.js";
 
-/** How long after the first answer the other seeds can still take part in the first choice. */
-const SILENT_SEED_MS = 1_000;
-/** Hosts that are asked at once, beside the seeds. */
+/** Hosts that are asked concurrently, beside the seeds. */
 const GROUP_HOSTS = 16;
 
 export interface HostFinderOptions {
@@ -90,7 +89,8 @@ export class HostFinder {
     await survey.until(() => answers.size > 0);
     const done = new AbortController();
     const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
-    await Promise.race([survey.until(isDecided), pause(this.#options.env.timers, SILENT_SEED_MS, done.signal)]);
+    // After the first answer, only the seeds that respond promptly take part in the choice.
+    await Promise.race([survey.until(isDecided), pause(this.#options.env.timers, RESPONSE_MS, done.signal)]);
     done.abort();
     const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
     if (named.length === 0) return;

@@ -11,9 +11,9 @@ import { isPackable } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
 import { type AnswerSent, bytesOf, errorWithOutcome, type Method, NODE_HOST_SERVICE } from "../../wire/index.js";
-import { BacklogError, CallStream, OldHostError } from "./call-stream.js";
-import { CONNECT_MS, type Connection } from "./connection.js";
-import { LargeCalls } from "./large-calls.js";
+import { CallStream, OldHostError } from "./call-stream.js";
+import type { Connection } from "./connection.js";
+import { type AttemptState, decideFate } from "./fate.js";
 import { Newest } from "./newest.js";
 import {
   type CallLimit,
@@ -21,15 +21,13 @@ import {
   objectCallOf,
   objectReplyOf,
   type Question,
+  type RepeatableCall,
+  requestOf,
   type Settler,
   settleWith,
 } from "./open-calls.js";
+import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
 
-export const DEFAULT_TIMEOUT_MS = 10_000;
-/** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
-export const GRACE_MS = 250;
-/** How often an attempt that is past its limit asks whether data still moves. */
-const LOOK_MS = 50;
 /**
  * Larger commands and queries are separate gRPC calls, because they would delay the calls behind them in the stream.
  * Calls of objects have no such method, and use the stream at any size.
@@ -40,7 +38,6 @@ export class HostLink {
   readonly address: string;
   readonly connection: Connection;
   readonly #metadata: Metadata;
-  readonly #large = new LargeCalls();
   /** Carries proposals and reads. */
   #stream: CallStream | undefined;
   #opening: Promise<CallStream> | undefined;
@@ -62,25 +59,22 @@ export class HostLink {
     // The wire format would silently alter an invalid id, and the call would reach another shard.
     checkUint("shardId", shardId);
     const bytes = bytesOf(question);
-    if (bytes > STREAMED_BYTES_MAX) {
-      const objectCall = question.objectCall ?? question.forward?.objectCall;
-      if (!objectCall) return this.#askLarge(shardId, question, limit).then(convert);
-      // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
-      if (bytes > LIMITS.commandBytesMax) {
-        const what = `${bytes} bytes of arguments of ${objectCall.name}`;
-        return Promise.reject(
-          new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`),
-        );
-      }
+    const objectCall = question.objectCall ?? question.forward?.objectCall;
+    // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
+    if (objectCall && bytes > LIMITS.commandBytesMax) {
+      const what = `${bytes} bytes of arguments of ${objectCall.name}`;
+      return Promise.reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`));
     }
-    if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
-    return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, convert));
+    const isSeparate = bytes > STREAMED_BYTES_MAX && !objectCall;
+    const sendSeparately = isSeparate ? (leftMs: number) => this.#askUnary(question, limit, leftMs) : undefined;
+    const transport = { convert, sendSeparately };
+    if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, transport);
+    return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, transport));
   }
 
-  /** See `CallStream.refusal`. A call for a silent host is not refused, because its caller tries another host. */
-  refusal(shardId: ShardId, bytes: number, timeoutMs: number): Promise<never> | undefined {
-    if (bytes > STREAMED_BYTES_MAX || this.connection.liveness.isSilent()) return undefined;
-    return this.#stream?.refusal(shardId, timeoutMs);
+  /** See `CallStream.rejection`. A call for a silent host is not rejected, because its caller tries another host. */
+  rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
+    return this.connection.liveness.isSilent() ? undefined : this.#stream?.rejection(shardId, timeoutMs);
   }
 
   /** Sends the call of an object, packed if the call allows it. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -99,29 +93,14 @@ export class HostLink {
     }
   }
 
-  /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
+  /** Opens the call stream, or throws with the outcome `rejected`. Connecting continues after `limit`. */
   async prepare(limit: CallLimit): Promise<void> {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
   }
 
-  async #askLarge(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
-    const endMs = Math.max(limit.endMs ?? 0, this.connection.env.now() + limit.timeoutMs);
-    let leave = (): void => {};
-    const turn = new Promise<void>((resolve) => {
-      leave = this.#large.enter(shardId, bytesOf(question), resolve);
-    });
-    try {
-      await this.#within(limit, turn, () => this.connection.silence() ?? new BacklogError());
-      const timeoutMs = Math.min(limit.timeoutMs, Math.ceil(endMs - this.connection.env.now()));
-      // With so little time left, sending would only turn a refusal into an unknown outcome.
-      if (timeoutMs < GRACE_MS && timeoutMs < limit.timeoutMs / 2) throw new BacklogError();
-      return await this.#askUnary(question, { ...limit, timeoutMs });
-    } finally {
-      leave();
-    }
-  }
-
-  async #askUnary(question: Question, limit: CallLimit): Promise<AnswerSent> {
+  async #askUnary(question: Question, { signal, parent }: CallLimit, leftMs: number): Promise<AnswerSent> {
+    const limit = limitOf(leftMs, signal, parent);
+    requestOf(question).timeoutMs = leftMs;
     const { propose, proposeBatch, read } = question;
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
@@ -139,25 +118,21 @@ export class HostLink {
     await connection.ready(limit.timeoutMs);
     const metadata = this.#metadata.clone();
     const send = (given: CallLimit) => connection.channel.call(method, request, { ...given, metadata });
-    const isRead = method.path === NODE_HOST_SERVICE.read.path;
-    const answer = limit.endMs === undefined ? send(limit) : this.#whileMoving(limit, send, isRead);
+    const answer = limit.parent === undefined ? send(limit) : this.#attempt(limit, send);
     const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
     connection.liveness.onHeard();
     return reply;
   }
 
-  /** A deadline of gRPC cannot be moved. So it is that of the whole call, and the attempt is canceled at its own limit. */
-  async #whileMoving<Reply>(
-    limit: CallLimit,
-    send: (limit: CallLimit) => Promise<Reply>,
-    isQuery: boolean,
-  ): Promise<Reply> {
+  /** A gRPC deadline cannot be extended. So it is the deadline of the whole call, and an attempt that moves is canceled. */
+  async #attempt<Reply>(limit: CallLimit, send: (limit: CallLimit) => Promise<Reply>): Promise<Reply> {
     const late = new AbortController();
     const abort = (): void => late.abort();
-    const { signal, endMs = 0 } = limit;
+    const { signal, parent } = limit;
+    const endMs = parent?.endMs ?? 0;
     if (signal?.aborted === true) abort();
     signal?.addEventListener("abort", abort);
-    const clear = this.#atLimit(limit, abort, isQuery);
+    const clear = this.#supervise(limit, true, abort);
     try {
       return await send({
         timeoutMs: Math.max(limit.timeoutMs, endMs - this.connection.env.now()),
@@ -171,16 +146,22 @@ export class HostLink {
     }
   }
 
-  /** Calls `onLate` when the limit has passed (see `CallLimit.endMs`). Returns the function that prevents it. */
-  #atLimit({ timeoutMs, endMs = 0 }: CallLimit, onLate: () => void, isQuery = false): () => void {
+  /** Calls `giveUp` when an attempt outside of the call stream must move or fail. Returns the function that stops this. */
+  #supervise({ timeoutMs: limitMs, parent }: CallLimit, isSent: boolean, giveUp: () => void): () => void {
     const { liveness, env } = this.connection;
-    const sinceMs = this.connection.env.now();
-    const look = (): void => {
-      const isMoving = this.connection.env.now() < endMs && liveness.isMoving(timeoutMs);
-      if (isMoving || (isQuery && liveness.mayBeRunning(sinceMs, endMs))) timer = env.timers.after(LOOK_MS, look);
-      else onLate();
+    const startedMs = env.now();
+    const endMs = Math.max(parent?.endMs ?? 0, startedMs + limitMs);
+    const check = (): void => {
+      const nowMs = env.now();
+      const attempt: AttemptState = { isSent, startedMs, limitMs, endMs, holdUntilMs: parent?.holdUntilMs ?? endMs };
+      const fate = decideFate(attempt, liveness.state, liveness.trafficMs, nowMs);
+      if (fate === "hold") parent?.onHeld();
+      if (fate === "move" && isSent) parent?.onAbandoned();
+      if (fate === "move" || fate === "fail") giveUp();
+      else timer = env.timers.after(Math.min(POLL_MS, endMs - nowMs), check);
     };
-    let timer = env.timers.after(timeoutMs, look);
+    // Only a caller with other hosts can leave before the limit.
+    let timer = env.timers.after(this.connection.leavesSilent ? Math.min(limitMs, SILENCE_MS) : limitMs, check);
     return () => timer.cancel();
   }
 
@@ -215,7 +196,7 @@ export class HostLink {
     const replies = new Newest<Reply>();
     const giveUp = (): void =>
       replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
-    const clearLimit = this.#atLimit(limit, giveUp, true);
+    const clearLimit = this.#supervise(limit, true, giveUp);
     let isAnswered = false;
     const release = connection.liveness.add({
       isWaiting: () => leavesSilent && !stop.signal.aborted,
@@ -267,13 +248,8 @@ export class HostLink {
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
     });
-    return this.#within(limit, this.#opening, () => this.#silence());
-  }
-
-  /** Waits for something that a call needs before it is sent. */
-  #within<T>(limit: CallLimit, needed: Promise<T>, lateError: () => OpError): Promise<T> {
     const { signal } = limit;
-    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
+    const opening = this.#opening;
     return new Promise((resolve, reject) => {
       const release = (): void => {
         clearLimit();
@@ -281,11 +257,11 @@ export class HostLink {
       };
       const giveUp = (): void => {
         release();
-        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : lateError());
+        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : this.#silence());
       };
-      const clearLimit = this.#atLimit(limit, giveUp);
+      const clearLimit = this.#supervise(limit, false, giveUp);
       signal?.addEventListener("abort", giveUp);
-      void needed.then(resolve, reject).then(release);
+      void opening.then(resolve, reject).then(release);
     });
   }
 
@@ -325,25 +301,25 @@ export interface ClientCallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The key of `CallLimit.endMs` in the options of an attempt. It is a symbol, because applications cannot give it. */
-export const END_MS = Symbol("endMs");
+/** The key of `CallLimit.parent` in the options of an attempt. It is a symbol, because applications cannot give it. */
+export const PARENT = Symbol("parent");
 
 export interface AttemptOptions extends ClientCallOptions {
-  readonly [END_MS]?: number | undefined;
+  readonly [PARENT]?: RepeatableCall | undefined;
 }
 
 /** Like `limitOf`, for a call that may be one attempt of several. */
 export function attemptLimitOf(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
-  return limitOf(timeoutMs, options?.signal, options?.[END_MS]);
+  return limitOf(timeoutMs, options?.signal, options?.[PARENT]);
 }
 
 /** Limits of a call that the server ends after `timeoutMs`. */
-export function limitOf(timeoutMs: number, signal?: AbortSignal, endMs?: number): CallLimit {
+export function limitOf(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + GRACE_MS;
   return signal === undefined
-    ? { timeoutMs: limitMs, hostMs: timeoutMs, endMs }
-    : { timeoutMs: limitMs, hostMs: timeoutMs, endMs, signal };
+    ? { timeoutMs: limitMs, hostMs: timeoutMs, parent }
+    : { timeoutMs: limitMs, hostMs: timeoutMs, parent, signal };
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT for a number that the wire format cannot carry, or that is below `least`. */

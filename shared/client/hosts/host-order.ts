@@ -4,21 +4,20 @@
  * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
  * call.
  */
+
 import type { Random } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
+import { SILENCE_MS, UNREACHABLE_MS } from "./timing.js";
 
 /** The replica that is tried first. The others follow if it does not answer. */
 export type ReadFrom = "leader" | "nearest" | "random";
 
 /** Age at which a measurement is repeated. It varies by ± 25 %, so that clients do not measure at the same time. */
 const REFRESH_MS = 10_000;
-const PING_TIMEOUT_MS = 2_000;
 /** Weight of a new measurement in the moving average, so that one slow answer changes little. */
 const NEWEST = 0.3;
-/** How long an unreachable host is tried last. */
-const AVOID_MS = 5_000;
 /** How long a replica is tried last after a timeout. Finding out that it still hangs costs a caller seconds. */
 const LATE_MS = 30_000;
 
@@ -54,7 +53,7 @@ export class HostOrder {
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
     const nowMs = this.#env.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
-    // A host that is gone for good would otherwise make every later call sort its hosts.
+    // A host that is gone permanently would otherwise make every later call sort its hosts.
     for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
     const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
     return [...wanted].sort((a, b) => rank(a) - rank(b));
@@ -76,7 +75,7 @@ export class HostOrder {
   }
 
   onUnreachable(address: string): void {
-    this.#avoidedUntilMs.set(address, this.#env.now() + AVOID_MS);
+    this.#avoidedUntilMs.set(address, this.#env.now() + UNREACHABLE_MS);
   }
 
   #forgetTimeout(address: string, shardId: ShardId): void {
@@ -99,7 +98,7 @@ export class HostOrder {
     const dueMs = nowMs + REFRESH_MS * (0.75 + this.#env.random.next() / 2);
     const oldMs = known?.roundTripMs;
     this.#distances.set(address, { roundTripMs: oldMs, dueMs });
-    host.ping({ timeoutMs: PING_TIMEOUT_MS }).then(
+    host.ping({ timeoutMs: SILENCE_MS }).then(
       (newMs) => {
         const roundTripMs = oldMs === undefined ? newMs : oldMs + NEWEST * (newMs - oldMs);
         this.#distances.set(address, { roundTripMs, dueMs });

@@ -1,31 +1,21 @@
 /**
- * Notices that a host has fallen silent: its machine vanished, its process hangs, or the network drops packets. The
- * connection itself shows that only after 10 to 20 s. So a host that owes an answer and sends nothing is pinged. On a slow
- * line that ping waits behind large messages, so a host also counts as heard while their bytes move.
+ * Detects that a host is silent: its machine is gone, its process hangs, or the network drops packets. The connection
+ * itself shows that only after 10 to 20 s, so a host that owes an answer and sends nothing is pinged. On a slow link the
+ * ping waits behind large messages, so traffic also counts as a sign of life.
  *
- * A host that runs a slow call answers no ping either, but its kernel still accepts connections. Such a host is blocked.
- * It keeps the calls that it has, because the slow one would block the next host too, and with it a quorum.
+ * A host that misses a ping while its kernel still accepts connections is blocked. This file only observes, and fate.ts
+ * decides what happens to the calls.
  *
  * Invariant: a pause of this process makes no host silent. That is why ticks are counted, and not time.
  */
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { LIMITS } from "../../limits.js";
+import { type HostState, NEVER } from "./fate.js";
+import { CONNECT_MS, POLL_MS, RESPONSE_MS, SILENCE_MS } from "./timing.js";
 
 const TICK_MS = 250;
-/** Ticks without a message of the host after which it is pinged, and after which it is silent. */
+/** A host is pinged after this many ticks without a message. */
 const PING_TICKS = 3;
-const SILENT_TICKS = 8;
-/** Shortest time between two pings of a silent host. */
-const PING_AGAIN_MS = 100;
-/** Time after the end of a block in which the host can still answer. It may have to find a new leader first. */
-const RECOVERY_MS = 2_000;
-/** The longest time for which a blocked host keeps a call. Its watchdog has ended a slower command by then. */
-const KEEP_MAX_MS = LIMITS.objectCommandMs + RECOVERY_MS;
-/** The end of a call's time belongs to another host, because the blocked one may be frozen for good. */
-export const LAST_CHANCE_MS = 1_000;
-/** A longer gap between two ticks is a pause of this process, which may itself be the host. */
-const PAUSE_MS = 1_000;
 
 /** Something that depends on the host, such as a stream of calls or a watch. */
 export interface Dependant {
@@ -33,9 +23,13 @@ export interface Dependant {
   onSilent(): void;
 }
 
+/** None of these functions rejects. */
 interface Probes {
+  /** Resolves to true if the host has answered. */
   readonly ping: () => Promise<boolean>;
-  readonly hasMoved: () => boolean;
+  /** See `HostChannel.watchTraffic`. */
+  readonly hadTraffic: () => boolean;
+  /** Set if the caller can use other hosts. */
   readonly onSilent?: (() => void) | undefined;
   readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
 }
@@ -43,7 +37,7 @@ interface Probes {
 export class Liveness {
   readonly #env: ClientEnv;
   readonly #ping: () => Promise<boolean>;
-  readonly #hasMoved: () => boolean;
+  readonly #hadTraffic: () => boolean;
   readonly #onSilent: (() => void) | undefined;
   readonly #acceptsConnection: (() => Promise<boolean>) | undefined;
   readonly #dependants = new Set<Dependant>();
@@ -51,29 +45,23 @@ export class Liveness {
   readonly #checks = new Set<() => void>();
   #timer: TimerHandle | undefined;
   #quietTicks = 0;
-  /** Ticks since the beginning of the last one in which data has moved. */
-  #stillTicks = Number.POSITIVE_INFINITY;
+  #trafficMs = NEVER;
   #isSilent = false;
   /** Counts the times that the host was heard, to recognize an outdated probe. */
   #heard = 0;
   #isBlocked = false;
-  /** The last tick, and the last one at which the host was blocked. */
   #tickedMs = 0;
-  #blockedMs = Number.NEGATIVE_INFINITY;
-  /** A call that began later cannot be the cause of the last block. */
-  #blockedSinceMs = Number.NEGATIVE_INFINITY;
+  #blockedFromMs = NEVER;
+  #blockedToMs = NEVER;
+  #pausedMs = NEVER;
   #isPinging = false;
-  #pingedMs = Number.NEGATIVE_INFINITY;
+  #pingedMs = NEVER;
 
-  /**
-   * `ping` resolves to true if the host has answered. `hasMoved` is of `GrpcClient.watchLine`. Neither `ping` nor
-   * `acceptsConnection` rejects.
-   */
-  constructor(env: ClientEnv, { ping, hasMoved, onSilent, acceptsConnection }: Probes) {
+  constructor(env: ClientEnv, { ping, hadTraffic, onSilent, acceptsConnection }: Probes) {
     this.#env = env;
     this.#acceptsConnection = acceptsConnection;
     this.#ping = ping;
-    this.#hasMoved = hasMoved;
+    this.#hadTraffic = hadTraffic;
     this.#onSilent = onSilent;
   }
 
@@ -81,21 +69,29 @@ export class Liveness {
    * True until the host is heard again. Only this call pings a silent host, so a host that nobody needs costs nothing.
    */
   isSilent(): boolean {
-    if (this.#isSilent && this.#env.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
+    if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();
     return this.#isSilent;
   }
 
-  /** True if data has certainly moved within this time, and too recently for the host to count as silent. */
-  isMoving(withinMs = Number.POSITIVE_INFINITY): boolean {
-    return this.#stillTicks <= SILENT_TICKS && (this.#stillTicks + 1) * TICK_MS <= withinMs;
+  /** The beginning of the last tick in which data was transferred. */
+  get trafficMs(): number {
+    return this.#trafficMs;
   }
 
-  /** True if an attempt that began at `sinceMs` must not be given up yet. Its whole call ends at `endMs`. */
-  mayBeRunning(sinceMs: number, endMs: number): boolean {
+  /** True if data was transferred too recently for the host to count as silent. */
+  get hasTraffic(): boolean {
+    return this.#tickedMs - this.#trafficMs <= SILENCE_MS;
+  }
+
+  get state(): HostState {
     const nowMs = this.#env.now();
-    if (this.#timer === undefined || nowMs >= Math.min(sinceMs + KEEP_MAX_MS, endMs - LAST_CHANCE_MS)) return false;
-    if (nowMs - this.#tickedMs > PAUSE_MS) return true;
-    return sinceMs <= this.#blockedSinceMs && nowMs - this.#blockedMs < RECOVERY_MS;
+    return {
+      isSilent: this.#isSilent && this.#onSilent !== undefined,
+      blockedFromMs: this.#blockedFromMs,
+      blockedToMs: this.#blockedToMs,
+      // After a pause, other timers may fire before the tick that records it.
+      pausedMs: this.#isTickLate(nowMs) ? nowMs : this.#pausedMs,
+    };
   }
 
   /** Call it for every message of the host. */
@@ -114,7 +110,7 @@ export class Liveness {
   }
 
   /** Pings the host. Resolves when it has answered, has refused the connection or is silent, or after `timeoutMs`. */
-  check(timeoutMs = 2 * SILENT_TICKS * TICK_MS): Promise<void> {
+  check(timeoutMs = CONNECT_MS): Promise<void> {
     if (this.isSilent()) return Promise.resolve();
     return new Promise((resolve) => {
       const done = (): void => {
@@ -122,7 +118,7 @@ export class Liveness {
         this.#checks.delete(done);
         resolve();
       };
-      const timer = this.#env.timers.after(Math.min(timeoutMs, 2 * SILENT_TICKS * TICK_MS), done);
+      const timer = this.#env.timers.after(Math.min(timeoutMs, CONNECT_MS), done);
       this.#checks.add(done);
       this.#quietTicks = Math.max(this.#quietTicks, PING_TICKS);
       this.#startTicks();
@@ -132,24 +128,25 @@ export class Liveness {
 
   #startTicks(): void {
     if (this.#timer !== undefined) return;
-    // What has moved while nobody looked says nothing about the present.
-    this.#hasMoved();
-    this.#stillTicks = Number.POSITIVE_INFINITY;
+    // Traffic from before the first tick says nothing about the present.
+    this.#hadTraffic();
     this.#tickedMs = this.#env.now();
     this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());
   }
 
+  #isTickLate(nowMs: number): boolean {
+    return this.#timer !== undefined && nowMs - this.#tickedMs > RESPONSE_MS;
+  }
+
   #tick(): void {
     const nowMs = this.#env.now();
-    const hasPaused = nowMs - this.#tickedMs > PAUSE_MS;
-    if (hasPaused) this.#blockedSinceMs = nowMs;
-    if (hasPaused || this.#isBlocked) this.#blockedMs = nowMs;
+    if (this.#isTickLate(nowMs)) this.#pausedMs = nowMs;
+    if (this.#isBlocked) this.#blockedToMs = nowMs;
     this.#tickedMs = nowMs;
-    if (this.#hasMoved()) {
-      this.#stillTicks = 0;
+    if (this.#hadTraffic()) {
+      this.#trafficMs = nowMs - TICK_MS;
       this.onHeard();
     }
-    this.#stillTicks += 1;
     if (!this.#isAwaited()) {
       this.#quietTicks = 0;
       if (this.#dependants.size > 0) return;
@@ -160,7 +157,7 @@ export class Liveness {
     this.#quietTicks += 1;
     if (this.#quietTicks >= PING_TICKS) this.#startPing();
     if (this.#quietTicks === PING_TICKS + 1) this.#probe();
-    if (this.#quietTicks < SILENT_TICKS || this.#isSilent) return;
+    if (this.#quietTicks * TICK_MS < SILENCE_MS || this.#isSilent) return;
     this.#isSilent = true;
     for (const dependant of [...this.#dependants]) dependant.onSilent();
     this.#endChecks();
@@ -172,7 +169,7 @@ export class Liveness {
     void this.#acceptsConnection?.().then((isAccepted) => {
       if (!isAccepted || heard !== this.#heard) return;
       this.#isBlocked = true;
-      this.#blockedSinceMs = sinceMs;
+      this.#blockedFromMs = sinceMs;
     });
   }
 

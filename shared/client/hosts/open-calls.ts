@@ -1,5 +1,7 @@
 /** The calls of a call stream until they are answered: single ones, and blocks of calls of objects. */
+
 import { defined } from "../../assert.js";
+import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { CallPacker, sharesHeader } from "../../objects/call-block.js";
@@ -7,6 +9,8 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
 import { type AnswerSent, bytesOf, type CallSent, weightOf } from "../../wire/index.js";
 import type { QueuedCall } from "./call-queue.js";
+import type { AttemptState } from "./fate.js";
+import { GATHER_MAX_MS } from "./gathering.js";
 
 /** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
 export type Question = Omit<CallSent, "id">;
@@ -16,17 +20,26 @@ export interface CallLimit {
   /** The time that the host gets, if that is less. */
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
-  /**
-   * For one attempt of several: the deadline of the whole call, on the client's clock. While data moves on the
-   * line, the attempt may last until then, because another one would have to move the same bytes again.
-   */
-  readonly endMs?: number | undefined;
+  /** Set for an attempt that is safe to repeat. The timeouts above then limit only the time without progress. */
+  readonly parent?: RepeatableCall | undefined;
 }
 
-/** Takes the end of a call, as the functions of a promise do. An object that is there anyway saves that promise. */
+/** The call to which an attempt belongs. */
+export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilMs"> {
+  /** The time that the call had left when the current attempt began. */
+  readonly remainingMs: number;
+  /** The current attempt stays on a host that it may have blocked. */
+  onHeld(): void;
+  /** The current attempt was sent, and is given up without an answer. */
+  onAbandoned(): void;
+  /** An attempt was answered after the call had moved to another host. */
+  onLateAnswer(answer: unknown): void;
+}
+
+/** Receives the result of a call, like the functions of a promise. Using an existing object saves that promise. */
 export interface Settler<T> {
-  /** Set by the attempts of a call: see `CallLimit`. */
-  readonly endMs?: number;
+  /** See `CallLimit.parent`. */
+  readonly parent?: RepeatableCall;
   resolve(value: T): void;
   reject(error: unknown): void;
 }
@@ -48,14 +61,11 @@ export interface ObjectReply extends ObjectAnswer {
   readonly leader?: KnownLeader;
 }
 
-/** All calls of a block get the deadline of the first call. The later calls lose at most this much time. */
-const DEADLINE_SLACK_MS = 10;
-
 /**
  * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
- * even for refused calls.
+ * even for rejected calls.
  */
-export class Waiting<Content = unknown, Result = never> implements QueuedCall {
+export class OpenCall<Content = unknown, Result = never> implements QueuedCall, AttemptState {
   readonly shardId: ShardId;
   readonly content: Content;
   readonly settler: Settler<Result>;
@@ -63,12 +73,17 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   weight = 1;
   /** Set when the call joins the queue. */
   askedMs = Number.NaN;
-  /** When it left; set only for a single call. */
+  startedMs = Number.NaN;
+  /** When its message was written; set only for a single call. */
   sentMs = 0;
-  timeoutMs: number;
-  /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
+  timeoutMs = 0;
+  /** The longest time that the host gets. */
+  hostMs: number;
+  /** The client's own time limit, a little longer than `hostMs`. */
   readonly limitMs: number;
-  readonly endMs: number;
+  readonly parent: RepeatableCall | undefined;
+  /** Set for a single call. */
+  transport: SingleTransport | undefined;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
   isSent = false;
@@ -82,16 +97,48 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
     this.shardId = shardId;
     this.content = content;
     this.settler = settler;
-    this.timeoutMs = limit.hostMs ?? limit.timeoutMs;
+    this.hostMs = limit.hostMs ?? limit.timeoutMs;
     this.limitMs = limit.timeoutMs;
-    this.endMs = limit.endMs ?? 0;
+    this.parent = limit.parent;
+  }
+
+  get isRepeatable(): boolean {
+    return this.parent !== undefined;
+  }
+
+  get isSeparate(): boolean {
+    return this.transport?.sendSeparately !== undefined;
+  }
+
+  get endMs(): number {
+    // The condition also covers a call without a time limit, for which the difference is not a number.
+    const graceMs = this.isSent && this.limitMs > this.hostMs ? this.limitMs - this.hostMs : 0;
+    return this.askedMs + this.timeoutMs + graceMs;
+  }
+
+  get holdUntilMs(): number {
+    return this.parent?.holdUntilMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** The wait in the queue counts against the timeout of the call, but not against the limit of one attempt. */
+  get hostEndMs(): number {
+    return Math.min(this.startedMs + this.hostMs, this.askedMs + this.timeoutMs);
+  }
+
+  onQueued(env: Pick<ClientEnv, "now">): void {
+    const { parent } = this;
+    // The parent has just read the clock, which is a noticeable part of the cost of a call.
+    this.askedMs = parent === undefined ? env.now() : parent.endMs - parent.remainingMs;
+    this.startedMs = this.askedMs;
+    this.timeoutMs = parent === undefined ? this.hostMs : parent.remainingMs;
   }
 
   resolve(result: Result): void {
     if (this.#end()) this.settler.resolve(result);
+    else this.parent?.onLateAnswer(result);
   }
 
-  reject(error: OpError): void {
+  reject(error: unknown): void {
     if (this.#end()) this.settler.reject(error);
   }
 
@@ -101,9 +148,9 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
     this.release = () => signal.removeEventListener("abort", abort);
   }
 
-  /** The timeout without the time that the call has waited here. The host then stops when the caller stops waiting. */
+  /** The timeout that is sent, so that the host stops when the client stops waiting. */
   leftMs(nowMs: number): number {
-    return Math.max(1, this.timeoutMs - Math.floor(nowMs - this.askedMs));
+    return Math.max(1, Math.round(this.hostEndMs - nowMs));
   }
 
   #end(): boolean {
@@ -114,17 +161,23 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   }
 }
 
-export type SingleCall = Waiting<Question, AnswerSent>;
-export type PackedCall = Waiting<ObjectCall, ObjectReply>;
+export interface SingleTransport<T = unknown> {
+  readonly convert: (answer: AnswerSent) => T;
+  /** Set for a call that is too large for the stream. It waits in the same queue, and then calls this function. */
+  readonly sendSeparately?: ((timeoutMs: number) => Promise<AnswerSent>) | undefined;
+}
+
+export type SingleCall = OpenCall<Question, unknown>;
+export type PackedCall = OpenCall<ObjectCall, ObjectReply>;
 
 export function singleCall(
   shardId: ShardId,
   question: Question,
-  settler: Settler<AnswerSent>,
+  settler: Settler<unknown>,
   limit: CallLimit,
 ): SingleCall {
-  const call = new Waiting(shardId, question, settler, limit);
-  call.timeoutMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  const call = new OpenCall(shardId, question, settler, limit);
+  call.hostMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
   call.bytes = bytesOf(question);
   call.weight = weightOf(question);
   return call;
@@ -134,7 +187,7 @@ export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
   return "key" in call.content;
 }
 
-function requestOf(question: Question): { timeoutMs?: number | null } {
+export function requestOf(question: Question): { timeoutMs?: number | null } {
   if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
@@ -171,9 +224,9 @@ export class CallBlock {
   add(call: PackedCall): boolean {
     if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;
     const { first, packer } = this.#packing;
-    const laterMs =
-      call.askedMs - first.askedMs + (call.timeoutMs === first.timeoutMs ? 0 : call.timeoutMs - first.timeoutMs);
-    if (laterMs < 0 || laterMs > DEADLINE_SLACK_MS || !sharesHeader(call.content, first.content)) return false;
+    // All calls of a block get the deadline of the first call. Timeouts are sent as whole milliseconds.
+    const laterMs = call.hostEndMs - first.hostEndMs;
+    if (laterMs < -1 || laterMs > GATHER_MAX_MS || !sharesHeader(call.content, first.content)) return false;
     packer.add(call.content);
     this.calls.push(call);
     this.#open += 1;

@@ -9,7 +9,9 @@ import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { Attempts, type Hosts, Retries } from "./attempts.js";
+import { Attempts, type Hosts } from "./attempts.js";
+import { QuickMethods } from "./quick-methods.js";
+import { Retries } from "./retries.js";
 import { SilentHosts } from "./silent-hosts.js";
 
 const HOSTS: Hosts = {
@@ -23,6 +25,7 @@ const HOSTS: Hosts = {
   onAnswer() {},
   onUnreachable() {},
   forget() {},
+  quickMethods: new QuickMethods(),
   retries: new Retries(REAL_CLIENT_ENV),
 };
 
@@ -37,14 +40,21 @@ async function limitsOf(errors: readonly OpError[], limitMs: number): Promise<nu
   return limits;
 }
 
-test("a call that the client's own queue refuses may wait twice as long the next time", async () => {
-  const errors = [new BacklogError(), new OpError("DL_ERR_TIMEOUT"), new BacklogError()];
-  assert.deepEqual(await limitsOf(errors, 2_000), [2_000, 4_000, 4_000, 8_000]);
+test("a rejection by the client's own queue is final, unless the queue is only stalled", async () => {
+  await assert.rejects(limitsOf([new BacklogError()], 2_000), BacklogError);
+  const errors = [new BacklogError(true), new OpError("DL_ERR_SYSTEM_BUSY")];
+  assert.deepEqual(await limitsOf(errors, 2_000), [2_000, 2_000, 2_000]);
 });
 
-test("such a call keeps half of its time for another host", async () => {
-  const [, second = 0] = await limitsOf([new BacklogError()], 40 * HANG_MS);
-  assert.ok(second > 40 * HANG_MS && second <= 50 * HANG_MS, String(second));
+test("a read that the client's own queue rejects tries each other replica once", async () => {
+  const hosts = { ...HOSTS, of: () => ["a", "b", "c"].map((address) => ({ address }) as HostClient) };
+  const tried: string[] = [];
+  const call = async ({ address }: HostClient): Promise<void> => {
+    if (tried.push(address) <= 3) throw new BacklogError();
+  };
+  const read = new Attempts(hosts, 1, undefined, { call, again: () => true, from: "random", share: 0.5 });
+  await assert.rejects(read.run(HANG_MS), BacklogError);
+  assert.deepEqual(tried, ["a", "b", "c"]);
 });
 
 test("a replica is avoided after a timeout only if it had the time to answer", async () => {

@@ -1,8 +1,8 @@
 /**
  * The attempts of one call of a ShardClient: rounds over the hosts of a shard, with a pause after each round. A silent
- * host is skipped. What was meant for a host that this client cannot reach goes through another one.
+ * host is skipped. An attempt for a host that this client cannot reach is forwarded by another host.
  *
- * Every call passes through here, and under overload most of them are refused. So the steps are callbacks: creating or
+ * Every call passes through here, and under overload most of them are rejected. So the steps are callbacks: creating or
  * throwing an error costs more than a whole call.
  */
 
@@ -12,37 +12,22 @@ import { hasReason, isOpError, OpError } from "../../errors.js";
 import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
+import { holdUntilMs, NEVER } from "../hosts/fate.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-order.js";
-import { LAST_CHANCE_MS } from "../hosts/liveness.js";
-import { type Settler, settleWith } from "../hosts/open-calls.js";
+import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
+import { GRACE_MS, RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
+import type { MethodName, QuickMethods } from "./quick-methods.js";
+import type { Retries } from "./retries.js";
 
-/**
- * Time limit of an attempt that is safe to repeat, so that the client moves on to another host early. An attempt whose
- * bytes are still moving goes on (`CallLimit.endMs`).
- */
-export const SAFE_ATTEMPT_MS = 2_000;
-/**
- * A shorter attempt that times out tells nothing about its replica. Avoiding a healthy leader after it would send the
- * next impatient calls to followers, which refuse them.
- */
-const TELLING_MS = 250;
-/** Pause between two rounds over all hosts. Doubles after each round. */
-const PAUSE_MS = 20;
-const PAUSE_MAX_MS = 500;
 /**
  * Pause after a "busy" answer. Doubles after each one, with up to as much again at random: clients that retry at the
  * same time would keep the shard busy.
  */
 const BUSY_PAUSE_MS = 50;
-const BUSY_PAUSE_MAX_MS = 1_000;
 /** After a "busy" answer, only every fourth round also tries the other hosts, in case only the first host is busy. */
 const BUSY_ROUNDS = 4;
-/** This many retries take a few milliseconds. */
-const TURN_RETRIES = 128;
-/** Time between two searches for waiting retries whose deadline has passed. */
-const SWEEP_MS = 100;
 
 export interface Attempt<T> {
   /** Returns a promise, or ends through `settler`. Never throws. */
@@ -51,7 +36,7 @@ export interface Attempt<T> {
    * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
    * replica forwards by itself.
    */
-  forward?(forwarder: HostClient, address: string, timeoutMs: number, endMs: number): Promise<T>;
+  forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
   /** Returns the shard for the next round. Default: the same one. */
   locate?(): ShardId;
   again(error: OpError): boolean;
@@ -63,11 +48,16 @@ export interface Attempt<T> {
   allows?(address: string): boolean;
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
+  /**
+   * The application code that the call runs on the host that receives it. Omitted for proposals: every replica applies
+   * them, so repeating a proposal blocks no further host.
+   */
+  readonly method?: MethodName | undefined;
   /** Default: the leader first. */
   readonly from?: ReadFrom;
   /** Share of the remaining time that one host gets while there are others to try. Default 1. */
   readonly share?: number;
-  /** Time limit of each attempt. It grows for a call that does not get through the client's own queue in this time. */
+  /** How long each attempt may make no progress. */
   readonly limitMs?: number;
   /** Time limit of the first attempt, if there are other hosts. */
   readonly firstMs?: number;
@@ -94,82 +84,45 @@ export interface Hosts {
   /** No host served the shard, so its addresses may be outdated. */
   forget(shardId: ShardId): void;
   readonly retries: Retries;
+  readonly quickMethods: QuickMethods;
 }
 
-/**
- * Begins the retries of a client, a few in each turn of the event loop. A host gets at most one window of calls in a turn.
- * Without the limit, the retries of a backlog make the turns so long that the backlog grows while the hosts are idle.
- */
-export class Retries {
-  /** A turn is scheduled unless this is empty. */
-  #due: Retry[] = [];
-  #sweptMs = 0;
-  readonly #env: ClientEnv;
-
-  constructor(env: ClientEnv) {
-    this.#env = env;
-  }
-
-  after(pauseMs: number, retry: Retry): void {
-    this.#env.timers.after(pauseMs, () => this.#enqueue(retry));
-  }
-
-  readonly #enqueue = (retry: Retry): void => {
-    if (this.#due.push(retry) === 1) this.#env.timers.soon(this.#run);
-  };
-
-  readonly #run = (): void => {
-    const nowMs = this.#env.now();
-    if (nowMs - this.#sweptMs >= SWEEP_MS) {
-      this.#sweptMs = nowMs;
-      for (const { endMs, begin } of this.#due) if (endMs <= nowMs) begin();
-      this.#due = this.#due.filter(({ endMs }) => endMs > nowMs);
-    }
-    for (const { begin } of this.#due.splice(0, TURN_RETRIES)) begin();
-    if (this.#due.length > 0) this.#env.timers.soon(this.#run);
-  };
-}
-
-interface Retry {
-  /** The deadline of its call. After that it waits for no turn, because it only has to fail. */
-  readonly endMs: number;
-  /** Must not throw. */
-  readonly begin: () => void;
-}
-
-/** As a `Settler` it takes the end of the attempt in progress. */
-export class Attempts<T> implements Settler<T> {
+/** As a `Settler`, it receives the result of the attempt in flight. */
+export class Attempts<T> implements Settler<T>, RepeatableCall {
   readonly #hosts: Hosts;
   readonly #epoch: number;
   #shardId: ShardId;
   readonly #signal: AbortSignal | undefined;
   readonly #attempt: Attempt<T>;
   readonly #from: ReadFrom;
-  /** Takes the end of the whole call. */
+  /** Receives the result of the whole call. */
   #caller: Settler<T> | undefined;
-  /**
-   * The attempt in progress: the hosts of its round, the position of its host, and whether the attempt has all
-   * remaining time.
-   */
+  /** The attempt in flight: the hosts of its round, and the position of its host. */
   #asked: readonly HostClient[] = NONE;
   #position = 0;
-  #hasAllTime = false;
+  #isForwarded = false;
   /** The time limit of the last attempt. */
   #attemptMs = 0;
+  remainingMs = 0;
   #endMs = 0;
   #last: OpError | undefined;
   #rounds = 0;
   #busyRounds = 0;
-  /** Attempts that ended in this client's queue. */
-  #backlogs = 0;
+  #timeoutMs = 0;
+  /** An attempt has stayed on a host that it may have blocked. */
+  #wasHeld = false;
+  /** See `BlockingCall.isSuspect`. */
+  #isSuspect = false;
   /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access or is too old. */
   #isBusy = false;
   #isDenied = false;
   /** Hosts that were not reached in this round. */
   #unreached = 0;
-  /** A host's refusal of an object that is too new, and whether another host of this round may serve it later. */
+  /** A host's rejection of an object that is too new, and whether another host of this round may serve it later. */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
+  /** The queue for a host has rejected this read, so the current round is the last. */
+  #overload: OpError | undefined;
 
   constructor(hosts: Hosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: Attempt<T>) {
     this.#hosts = hosts;
@@ -184,6 +137,41 @@ export class Attempts<T> implements Settler<T> {
     return this.#endMs;
   }
 
+  get parent(): RepeatableCall {
+    return this;
+  }
+
+  get holdUntilMs(): number {
+    const { method } = this.#attempt;
+    // A host that only forwards the call runs no application code for it.
+    if (method === undefined || this.#isForwarded) return NEVER;
+    return holdUntilMs({
+      timeoutMs: this.#timeoutMs,
+      endMs: this.#endMs,
+      isKnownQuick: this.#hosts.quickMethods.has(method),
+      isSuspect: this.#isSuspect,
+      hasOtherHosts: this.#asked.length > 1,
+    });
+  }
+
+  onAbandoned(): void {
+    this.#isSuspect = true;
+  }
+
+  onHeld(): void {
+    this.#wasHeld = true;
+  }
+
+  /**
+   * Every attempt of a repeatable call has a valid answer. A slow call that has moved needs the first one, because the
+   * second host started too late to finish in time.
+   */
+  onLateAnswer(answer: unknown): void {
+    if (this.#caller === undefined) return;
+    this.#wasHeld = true;
+    this.#succeed(answer as T);
+  }
+
   run(timeoutMs: number): Promise<T> {
     return new Promise((resolve, reject) => this.start(timeoutMs, { resolve, reject }));
   }
@@ -191,6 +179,7 @@ export class Attempts<T> implements Settler<T> {
   /** Like `run`, without a promise. */
   start(timeoutMs: number, caller: Settler<T>): void {
     this.#caller = caller;
+    this.#timeoutMs = timeoutMs;
     this.#endMs = this.#hosts.env.now() + timeoutMs;
     this.#beginRound(timeoutMs);
   }
@@ -200,12 +189,12 @@ export class Attempts<T> implements Settler<T> {
     if (host !== undefined) this.#onAnswer(host, answer);
   }
 
-  /** Goes on later, because the stream that reports the error may be in the middle of changing its lists. */
+  /** Continues later, because the stream that reports the error may be in the middle of changing its lists. */
   reject(error: unknown): void {
     void Promise.resolve().then(() => {
       const host = this.#asked[this.#position];
       if (host !== undefined && isUnreached(error)) this.#hosts.onUnreachable(host.address);
-      this.#onError(this.#asked, this.#position, error, this.#hasAllTime);
+      this.#onError(this.#asked, this.#position, error);
     });
   }
 
@@ -253,15 +242,16 @@ export class Attempts<T> implements Settler<T> {
       return;
     }
     const silence = this.#hosts.silenceOf(host);
-    if (silence !== undefined) this.#onError(hosts, i, silence, false);
+    if (silence !== undefined) this.#onError(hosts, i, silence);
     else if (!isChecked && attempt.needsCheck?.(host.address) === true) {
       void host.connection.liveness.check(leftMs).then(() => this.#ask(hosts, i, this.#leftMs(), true));
     } else {
       const givenMs = this.#givenMs(hosts, i, leftMs);
       this.#asked = hosts;
       this.#position = i;
-      this.#hasAllTime = givenMs >= leftMs;
+      this.#isForwarded = false;
       this.#attemptMs = givenMs;
+      this.remainingMs = Math.ceil(leftMs);
       const promise = attempt.call(host, givenMs, this);
       if (promise !== undefined) settleWith(this, promise);
     }
@@ -273,18 +263,25 @@ export class Attempts<T> implements Settler<T> {
     if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
     else if (asked > 0 && this.#isDenied) this.#reject(this.#last);
     else if (this.#tooNew !== undefined && !this.#mayBeServed) this.#reject(this.#tooNew);
+    else if (this.#overload !== undefined) this.#reject(this.#overload);
     else this.#pause();
   }
 
   #onAnswer(host: HostClient, answer: T): void {
     this.#hosts.onAnswer(this.#shardId, host.address, this.#from);
     this.#attempt.onAnswer?.(answer);
+    this.#succeed(answer);
+  }
+
+  #succeed(answer: T): void {
+    const { method } = this.#attempt;
+    if (method !== undefined) this.#hosts.quickMethods.onAnswer(method, this.#wasHeld);
     this.#takeCaller()?.resolve(answer);
   }
 
-  #onError(hosts: readonly HostClient[], i: number, error: unknown, hadAllTime: boolean): void {
+  #onError(hosts: readonly HostClient[], i: number, error: unknown): void {
     const host = hosts[i];
-    if (host === undefined || !this.#goesOn(host, error, hadAllTime)) return;
+    if (host === undefined || !this.#handleError(host, error)) return;
     if (isUnreached(error)) this.#unreached += 1;
     // A host that fell silent with the call has probably died, so the others are asked first.
     const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
@@ -302,51 +299,45 @@ export class Attempts<T> implements Settler<T> {
     if (this.#endIfOver(leftMs)) return true;
     const givenMs = this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
-    attempt.forward(forwarder, target.address, givenMs, this.#endMs).then(
+    this.remainingMs = Math.ceil(leftMs);
+    this.#isForwarded = true;
+    attempt.forward(forwarder, target.address, givenMs, this).then(
       (answer) => this.#onAnswer(target, answer),
       (error: unknown) => {
-        if (this.#goesOn(target, error, givenMs >= leftMs)) this.#ask(hosts, i + 1, this.#leftMs());
+        if (this.#handleError(target, error)) this.#ask(hosts, i + 1, this.#leftMs());
       },
     );
     return true;
   }
 
-  /** Takes the error of an attempt. False if it has ended the call. */
-  #goesOn({ address }: HostClient, error: unknown, hadAllTime: boolean): boolean {
+  /** Handles the error of an attempt. Returns false if the call has failed. */
+  #handleError({ address }: HostClient, error: unknown): boolean {
     if (this.#endIfMoved()) return false;
     this.#attempt.onError?.(address, error);
-    const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= TELLING_MS;
+    // Avoiding a healthy leader after a very short attempt would send the next calls to followers, which reject them.
+    const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= GRACE_MS;
+    this.#isSuspect ||= this.#wasHeld;
     if (isLate) this.#hosts.onTimeout(this.#shardId, address);
-    if (this.#mayRetry(error, hadAllTime)) return true;
+    if (this.#mayRetry(error)) return true;
     this.#reject(error);
     return false;
   }
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
-    const { share = 1, firstMs = leftMs } = this.#attempt;
+    const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
     // The call may be what has silenced the last host. Sharing its last moments would only block a third one.
-    if (leftMs <= LAST_CHANCE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
+    if (leftMs <= RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
-    return Math.ceil(Math.min(this.#limitMs(leftMs), i === hosts.length - 1 ? leftMs : sharedMs));
+    return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
   }
 
-  /**
-   * The limit includes the wait in this client's queue. If it stayed the same, all calls of a large burst would leave
-   * the queue and join it again every few seconds, at a cost that grows with the square of their number. Half of the
-   * remaining time is kept for another host.
-   */
-  #limitMs(leftMs: number): number {
-    const { limitMs = leftMs } = this.#attempt;
-    return this.#backlogs === 0 ? limitMs : Math.max(limitMs, backoffMs(limitMs, leftMs / 2, this.#backlogs));
-  }
-
-  #mayRetry(error: unknown, hadAllTime: boolean): boolean {
+  #mayRetry(error: unknown): boolean {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
-    if (error instanceof BacklogError) {
-      // A retry would join the same queue with less time, and multiply the overload.
-      if (hadAllTime) return false;
-      this.#backlogs += 1;
+    if (error instanceof BacklogError && !error.isStalled) {
+      // A retry would join the same queue with less time, and multiply the overload. Other replicas can serve a read.
+      if (this.#attempt.share === undefined) return false;
+      this.#overload = error;
     }
     if (this.#last === undefined || !saysMore(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
@@ -358,17 +349,20 @@ export class Attempts<T> implements Settler<T> {
 
   #pause(): void {
     const pauseMs = this.#isBusy
-      ? backoffMs(BUSY_PAUSE_MS, BUSY_PAUSE_MAX_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
-      : backoffMs(PAUSE_MS, PAUSE_MAX_MS, this.#rounds);
+      ? backoffMs(BUSY_PAUSE_MS, RESPONSE_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
+      : retryPauseMs(this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);
-    this.#hosts.retries.after(pauseMs, { endMs: this.#endMs, begin: () => this.#beginRound(this.#leftMs()) });
+    const leftMs = this.#leftMs();
+    // A timer may fire slightly early, and an attempt in that moment could only end with an unknown outcome.
+    const begin = (): void => this.#beginRound(pauseMs < leftMs ? this.#leftMs() : 0);
+    this.#hosts.retries.after(Math.min(pauseMs, Math.max(0, leftMs)), { endMs: this.#endMs, begin });
   }
 
-  /** No attempt is in progress here, so an abort has the outcome `rejected`. */
+  /** No attempt is in flight here, so an abort has the outcome `rejected`. */
   #endIfOver(leftMs: number): boolean {
-    if (this.#endIfMoved()) return true;
+    if (this.#caller === undefined || this.#endIfMoved()) return true;
     if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
     else if (this.#hosts.isClosed()) this.#reject(new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED));
     else if (leftMs <= 0) {

@@ -5,11 +5,14 @@
 import { hasReason, isOpError, type OpError } from "../../errors.js";
 import { BROWSER_MARK, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
+import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { type AttemptOptions, END_MS } from "../hosts/host-link.js";
-import type { KnownLeader, ObjectReply, Settler } from "../hosts/open-calls.js";
+import { type AttemptOptions, PARENT } from "../hosts/host-link.js";
+import type { KnownLeader, ObjectReply, RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { type Attempt, SAFE_ATTEMPT_MS } from "./attempts.js";
+import { SILENCE_MS } from "../hosts/timing.js";
+import type { Attempt } from "./attempts.js";
+import type { MethodName } from "./quick-methods.js";
 import { SilentHosts } from "./silent-hosts.js";
 
 /** A client's knowledge of the shards of objects. */
@@ -20,13 +23,13 @@ export interface ObjectShards {
 }
 
 export class ObjectAttempt implements Attempt<ObjectReply> {
-  readonly limitMs = SAFE_ATTEMPT_MS;
+  readonly limitMs = SILENCE_MS;
   readonly #shards: ObjectShards;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** Undefined until an attempt fails. */
   #silent: SilentHosts | undefined;
-  /** The refusal of a host that lacks the type or method, because a rolling deployment has not reached it. */
+  /** The rejection of a host that lacks the type or method, because a rolling deployment has not reached it. */
   #deploying: unknown;
 
   constructor(shards: ObjectShards, call: ObjectCall, signal: AbortSignal | undefined) {
@@ -35,13 +38,17 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
     this.#signal = signal;
   }
 
+  get method(): MethodName {
+    return this.#call;
+  }
+
   call(host: HostClient, timeoutMs: number, settler: Settler<ObjectReply>): undefined {
     host.sendObjectCall(this.#call, timeoutMs, this.#signal, settler);
   }
 
-  forward(forwarder: HostClient, address: string, timeoutMs: number, endMs: number): Promise<ObjectReply> {
+  forward(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<ObjectReply> {
     const signal = this.#signal;
-    const options: AttemptOptions = { timeoutMs, [END_MS]: endMs, ...(signal && { signal }) };
+    const options: AttemptOptions = { timeoutMs, [PARENT]: parent, ...(signal && { signal }) };
     return forwarder.callObject(this.#call, options, address);
   }
 
@@ -59,6 +66,8 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   }
 
   onError(address: string, error: unknown): void {
+    // Most calls end this way under overload, and it says nothing about the host.
+    if (error instanceof BacklogError) return;
     this.#silent ??= new SilentHosts();
     this.#silent.note(address, error);
     if (hasReason(error, "deploying")) this.#deploying = error;

@@ -20,12 +20,15 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_KEY } from "../../wire/index.js";
 import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { type AttemptOptions, DEFAULT_TIMEOUT_MS, END_MS, HostLink } from "../hosts/host-link.js";
+import { type AttemptOptions, HostLink, PARENT } from "../hosts/host-link.js";
 import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
-import type { Settler } from "../hosts/open-calls.js";
+import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { type Attempt, Attempts, type Hosts, movedError, Retries, SAFE_ATTEMPT_MS } from "./attempts.js";
+import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
+import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
 import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
+import { type MethodName, QuickMethods } from "./quick-methods.js";
+import { Retries } from "./retries.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
@@ -132,7 +135,7 @@ export class ShardClient {
 
   /**
    * Queries the state machine; linearizable unless `stale` is true. Retries until `timeoutMs`. A replica that does not
-   * answer gets half of the remaining time before the next one is tried. Undefined if the app's lookup returned
+   * answer gets up to half of the remaining time before the next one is tried. Undefined if the app's lookup returned
    * nothing.
    */
   read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
@@ -141,8 +144,9 @@ export class ShardClient {
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
         names: READ_OPTIONS,
-        call: (host, timeoutMs, { endMs }) => {
-          const limit = { timeoutMs, stale, maxAgeMs, [END_MS]: endMs };
+        method: this.#lookupOf(shardId),
+        call: (host, timeoutMs, { parent }) => {
+          const limit = { timeoutMs, stale, maxAgeMs, [PARENT]: parent };
           return host.read(shardId, query, signal ? { ...limit, signal } : limit);
         },
         again: isReadAgain,
@@ -173,8 +177,8 @@ export class ShardClient {
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
     return await this.#try(listing.shardId, options, {
-      call: (host, ms, { endMs }) => host.listObjects(listing, callOf(ms, options, endMs)),
-      forward: (host, address, ms, endMs) => host.listObjects(listing, callOf(ms, options, endMs), address),
+      call: (host, ms, { parent }) => host.listObjects(listing, callOf(ms, options, parent)),
+      forward: (host, address, ms, parent) => host.listObjects(listing, callOf(ms, options, parent), address),
       again: isReadAgain,
       from: "random",
       share: 0.5,
@@ -206,15 +210,16 @@ export class ShardClient {
       if (epoch !== this.#epoch) return Promise.reject(movedError());
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
         names: WATCH_OPTIONS,
-        call: async (host, timeoutMs, { endMs }) => {
-          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options, endMs), after }, true);
+        method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
+        call: async (host, timeoutMs, { parent }) => {
+          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options, parent), after }, true);
           return { values, first: await values.next() };
         },
         locate: () => locate(after),
         again: isReadAgain,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
-        firstMs: SAFE_ATTEMPT_MS,
+        firstMs: SILENCE_MS,
       });
     };
     return watchShard({ env: this.#hosts.env, open, again: isReadAgain }, options?.signal);
@@ -225,16 +230,22 @@ export class ShardClient {
     return ShardSession.open(
       {
         open: (limit, again) =>
-          this.#try(shardId, limit, { call: (host, ms) => host.openSession(shardId, callOf(ms, limit)), again }),
+          this.#try(shardId, limit, {
+            call: (host, ms, { parent }) => host.openSession(shardId, callOf(ms, limit, parent)),
+            again,
+          }),
         propose: ({ session, command }, limit, again) =>
           this.#try(shardId, limit, {
-            call: (host, ms, { endMs }) => host.propose(shardId, command, { session, ...callOf(ms, limit, endMs) }),
+            call: (host, ms, { parent }) => host.propose(shardId, command, { session, ...callOf(ms, limit, parent) }),
             onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-            limitMs: SAFE_ATTEMPT_MS,
+            limitMs: SILENCE_MS,
             again,
           }),
         close: (session, limit, again) =>
-          this.#try(shardId, limit, { call: (host, ms) => host.closeSession(session, callOf(ms, limit)), again }),
+          this.#try(shardId, limit, {
+            call: (host, ms, { parent }) => host.closeSession(session, callOf(ms, limit, parent)),
+            again,
+          }),
       },
       options,
     );
@@ -301,6 +312,7 @@ export class ShardClient {
       onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
       retries: new Retries(env),
+      quickMethods: new QuickMethods(),
     };
   }
 
@@ -346,8 +358,8 @@ export class ShardClient {
   ): Promise<Answer> {
     try {
       const command = inputBytes(given, "command");
-      const refusal = this.#refusalOf(shardId, command, options);
-      if (refusal !== undefined) return refusal;
+      const rejection = this.#rejectionOf(shardId, options);
+      if (rejection !== undefined) return rejection;
       return this.#try(shardId, options, {
         call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
         onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
@@ -359,13 +371,19 @@ export class ShardClient {
   }
 
   /**
-   * Under overload most writes are refused, so that comes before their attempts are created. V8 has seen the objects of
-   * waiting calls survive, and would allocate those of refused calls in the old generation, too.
+   * Under overload most writes are rejected, so that comes before their attempts are created. V8 has seen the objects of
+   * waiting calls survive, and would allocate those of rejected calls in the old generation, too.
    */
-  #refusalOf(shardId: ShardId, command: Uint8Array, options?: ClientCallOptions): Promise<never> | undefined {
+  #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     if (this.#isClosed || options?.signal?.aborted === true || !(timeoutMs > 0)) return undefined;
-    return this.#knownHostsOf(shardId, "leader")[0]?.link.refusal(shardId, command.length, timeoutMs);
+    return this.#knownHostsOf(shardId, "leader")[0]?.link.rejection(shardId, timeoutMs);
+  }
+
+  /** The queries of a state machine are opaque, so all queries of an app count as one method. */
+  #lookupOf(shardId: ShardId): MethodName {
+    const app = isRegistry(this.#route) ? this.#route.shards?.get(shardId)?.app : undefined;
+    return { type: "", name: app ?? String(shardId) };
   }
 
   /** The replica that linearizable reads ask first. */
@@ -437,11 +455,11 @@ function isReadAgain(error: OpError): boolean {
   return error.retryable || canRetryOnAnotherHost(error);
 }
 
-function callOf(timeoutMs: number, options: ClientCallOptions | undefined, endMs?: number): AttemptOptions {
+function callOf(timeoutMs: number, options: ClientCallOptions | undefined, parent?: RepeatableCall): AttemptOptions {
   const signal = options?.signal;
   // A literal with a computed key is slower to create, and most writes need none.
-  if (endMs === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  return signal === undefined ? { timeoutMs, [END_MS]: endMs } : { timeoutMs, [END_MS]: endMs, signal };
+  if (parent === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+  return signal === undefined ? { timeoutMs, [PARENT]: parent } : { timeoutMs, [PARENT]: parent, signal };
 }
 
 /** Also true for a registry of another copy of this package. */

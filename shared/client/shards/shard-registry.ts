@@ -5,11 +5,13 @@
  *
  * Invariant: all that it holds is of one deployment, which HostFinder chooses.
  */
+
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
+import { inEmptyContext } from "../../patches/empty-context.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
 import type { HostId, ShardId } from "../../types/ids.js";
@@ -19,13 +21,7 @@ import { Connection } from "../hosts/connection.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
 import { HostLink } from "../hosts/host-link.js";
-
-const DEFAULT_TIMEOUT_MS = 10_000;
-/** Pause between two rounds over all hosts if none can be followed. Doubles after each round. */
-const PAUSE_MS = 50;
-const PAUSE_MAX_MS = 5_000;
-/** The longest pause while calls fail, which may need the news. */
-const HURRIED_PAUSE_MS = 400;
+import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_MS } from "../hosts/timing.js";
 
 /** Selects shards. A shard must match all given fields. */
 export interface ShardFilter {
@@ -107,7 +103,8 @@ export class ShardRegistry {
   /** The second half of `open`. @internal */
   async start(options?: ClientCallOptions): Promise<ShardRegistry> {
     this.#check.names(options);
-    const isOpen = new Promise<void>((resolve, reject) => void this.#follow(resolve, reject));
+    // The registry outlives the request that opens it, and must not join the trace of that request.
+    const isOpen = new Promise<void>((resolve, reject) => void inEmptyContext(() => this.#follow(resolve, reject)));
     try {
       await within(this.#env, isOpen, options);
     } catch (error) {
@@ -247,13 +244,13 @@ export class ShardRegistry {
   /** Calls `onCurrent` when everything that a host knows is known here, too. */
   async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
-    for (let pauseMs = PAUSE_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
+    for (let rounds = 0; !signal.aborted; rounds++) {
       try {
         for await (const address of this.#finder.candidates()) {
           if (signal.aborted) return;
           if (!(await this.#followOne(address, onCurrent))) continue;
           // What the other hosts answered before this one was followed is outdated.
-          pauseMs = PAUSE_MS;
+          rounds = 0;
           break;
         }
       } catch (error) {
@@ -262,9 +259,10 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#hurry = new AbortController();
       if (signal.aborted) return;
+      // Failing calls may need a newer registry, so they shorten the pause to that of their own retries.
       await Promise.all([
-        pause(this.#env.timers, Math.min(pauseMs, HURRIED_PAUSE_MS), signal),
-        pause(this.#env.timers, pauseMs, this.#hurry.signal),
+        pause(this.#env.timers, retryPauseMs(rounds), signal),
+        pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#hurry.signal),
       ]);
     }
   }

@@ -1,5 +1,5 @@
 /**
- * A watched query of a ShardClient: goes on with another replica when one ends the watch, or when its host
+ * A watched query of a ShardClient: continues with another replica when one ends the watch, or when its host
  * falls silent.
  *
  * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
@@ -10,7 +10,9 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
+import { CHANNEL_OPTIONS } from "../../wire/channel.js";
 import { SilentHostError } from "../hosts/connection.js";
+import { retryPauseMs } from "../hosts/timing.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;
 
@@ -28,13 +30,11 @@ export interface WatchCalls {
   again(error: OpError): boolean;
 }
 
-/** Pause before a watch is opened again, because a replica may end each one at once. */
-const PAUSE_MS = 20;
 /**
  * After its host fell silent, a watch does not fail for this long, whatever its timeout. Its connection would have
  * outlasted such an outage, which may be one of the client's own network.
  */
-const OUTAGE_MS = 20_000;
+const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
 export async function* watchShard({ env, open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
   const isLeft = (): boolean => signal?.aborted === true;
@@ -59,7 +59,8 @@ export async function* watchShard({ env, open, again }: WatchCalls, signal?: Abo
     } finally {
       void watch?.values.return(undefined);
     }
-    await pause(env.timers, PAUSE_MS, signal);
+    // A replica may end every watch immediately.
+    await pause(env.timers, retryPauseMs(0), signal);
   }
 }
 

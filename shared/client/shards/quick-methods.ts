@@ -1,0 +1,29 @@
+/**
+ * Remembers which methods are known to be quick, so that their calls can leave a silent host (hosts/fate.ts). Only
+ * answered calls are recorded, so the methods of the application bound the size of the table.
+ */
+
+/** A command or query of an object type, or the `lookup` of an app. */
+export interface MethodName {
+  readonly type: string;
+  readonly name: string;
+}
+
+/** After a slow call, a method needs this many quick calls in a row to count as quick again. */
+const PROBATION_CALLS = 100;
+
+export class QuickMethods {
+  /** The number of quick calls that each method still needs, by type and name. */
+  readonly #needed = new Map<string, Map<string, number>>();
+
+  has({ type, name }: MethodName): boolean {
+    return this.#needed.get(type)?.get(name) === 0;
+  }
+
+  onAnswer({ type, name }: MethodName, wasSlow: boolean): void {
+    const methods = this.#needed.get(type) ?? new Map<string, number>();
+    const before = methods.get(name);
+    const needed = wasSlow ? PROBATION_CALLS : Math.max(0, (before ?? 0) - 1);
+    if (needed !== before) this.#needed.set(type, methods.set(name, needed));
+  }
+}
