@@ -28,6 +28,8 @@ export class Bank {
   readonly #t: TestContext;
   readonly #ports: number;
   readonly address: string;
+  /** The module that `serve` takes its release from. */
+  app = new URL("kit-archive-app.js", import.meta.url);
   server: OpenCommand | undefined;
 
   private constructor(t: TestContext, dir: string, ports: number) {
@@ -63,7 +65,7 @@ export class Bank {
     this.server?.signal("SIGTERM");
     await this.server?.exited;
     saveFiles(this.dir, {
-      "bank.mjs": `export { ${release} } from "${new URL("kit-archive-app.js", import.meta.url)}";`,
+      "bank.mjs": `export { ${release} } from "${this.app}";`,
     });
     this.server = this.start(`exec npx drumline serve ./bank.mjs --data ./data --ports ${this.#ports} ${flags}`);
     await this.server.ready(limitOf(this.#t));
