@@ -15,6 +15,7 @@ import { type FailureDetector, type ObservationImage, registeredHosts } from "..
 import {
   DirtyShards,
   levelOfHosts,
+  NO_MEMORY,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -93,7 +94,7 @@ export class LeaderLoop {
   #cycling: Promise<void> | undefined;
   #again = false;
   #stopped = false;
-  #memory: PlanMemory = new Map();
+  #memory: PlanMemory = NO_MEMORY;
   #plan: Plan | undefined;
   #registryRevision = -1;
   #maintenanceRevision = -1;
@@ -307,7 +308,7 @@ export class LeaderLoop {
     if (this.#leadershipProof.taken === undefined) return;
     this.#leadershipProof.giveUp();
     this.#plan = undefined;
-    this.#memory = new Map();
+    this.#memory = NO_MEMORY;
     this.#dirtyShards.clear();
     this.#spread = new SpreadWatch();
     this.#intake.clear();

@@ -2,6 +2,7 @@
  * State of one planning pass: the view, the memory of earlier passes, and the decisions so far, so that each decision
  * takes the earlier ones into account. Every pass creates a new one.
  */
+
 import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
@@ -9,16 +10,13 @@ import { CurrentReports, type HostView } from "../detect/index.js";
 import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { standsStill } from "./member-condition.js";
+import { PassMemory } from "./memory.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
 import { Copies } from "./repair/copies.js";
-import type { PlanMemory, PlanView } from "./types.js";
+import type { PlanView } from "./types.js";
 import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
-/** Prefix of the keys that `noteCool` writes. */
-const COOL = "cool.";
-/** Prefix of the keys that `noteSick` writes. */
-const SICK = "sick.";
 /** From this size on, copying a shard takes longer than the membership changes of its repair. */
 const LARGE_BYTES = 4 * 1024 * 1024;
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
@@ -31,7 +29,7 @@ export class PlanContext {
   /** Time of the effective clock. */
   readonly nowMs: number;
   readonly seed: number;
-  readonly #remembered = new Map<string, number>();
+  readonly memory: PassMemory;
   /** Number of replicas that this pass assigns to each host, in addition to the committed ones. */
   readonly #planned = new Map<HostId, number>();
   /** Number of open operations that add a replica to each host. */
@@ -67,13 +65,10 @@ export class PlanContext {
     this.room = new Room(view.image);
     this.nowMs = nowMs;
     this.seed = seed;
+    this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
     // The time of a standstill runs even while no repair waits for the host.
     for (const hostId of this.#incoming.keys()) this.finishesNoCopies(hostId);
-    for (const [key, atMs] of view.memory) {
-      if (key.startsWith(COOL) && nowMs - atMs < view.config.coolMs) this.#remembered.set(key, atMs);
-      if (key.startsWith(SICK) && nowMs - atMs < view.config.timing.failCoolMaxMs) this.#remembered.set(key, atMs);
-    }
     this.slow = slowHosts(this);
   }
 
@@ -105,7 +100,7 @@ export class PlanContext {
     const isLed = leader !== undefined && !standsStill(leader.info);
     const isCopy = steps[step]?.kind === "catchUp" || steps[step]?.kind === "join";
     if (steps[step]?.kind === "goOnAlone" || (isCopy && isLed && shard && !this.holdOf(shard))) return false;
-    return this.held(`parked.${operationId}.${step}`, config.timing.downMs);
+    return this.memory.shard(shardId).hasLasted("parked", config.timing.downMs, `${operationId}.${step}`);
   }
 
   /** Parsed placement rules of a spec. Rules that cannot be parsed are ignored. */
@@ -118,77 +113,31 @@ export class PlanContext {
     return rules;
   }
 
-  /** Starts a cool-down for `key`. `cooling` tells whether it still lasts. */
-  noteCool(key: string): void {
-    this.#remembered.set(`${COOL}${key}`, this.nowMs);
-  }
-
-  /** True if this master called `noteCool(key)` less than `forMs` ago, during its current leadership. */
-  cooling(key: string, forMs: number): boolean {
-    const at = this.#remembered.get(`${COOL}${key}`);
-    return at !== undefined && this.nowMs - at < forMs;
-  }
-
-  /** The keys with this prefix for which `cooling` is true. */
-  coolingKeys(prefix: string, forMs: number): string[] {
-    const keys = [...this.#remembered.keys()].filter((key) => key.startsWith(COOL + prefix));
-    return keys.map((key) => key.slice(COOL.length)).filter((key) => this.cooling(key, forMs));
-  }
-
   /** A replica on the host has been stalled, slow or behind for so long that it must leave. */
   noteSick(hostId: HostId): void {
-    this.#remembered.set(this.#sickKey(hostId), this.nowMs);
+    const { failCoolMaxMs } = this.view.config.timing;
+    this.memory.startCooldown(["sick", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
+  }
+
+  /** True for `failCoolMaxMs` after `noteSick`, or until the host's process restarts. */
+  isSick(hostId: HostId): boolean {
+    return this.memory.isCooling(["sick", hostId, this.host(hostId)?.incarnation?.counter]);
   }
 
   /**
-   * True if the host has lately failed, was a bad target of a copy, or was sick: that holds for `failCoolMaxMs` after
-   * `noteSick`, or until its process starts again. The host is the last choice for a repair, and balancing would
-   * otherwise bring back the replicas that have just left it.
+   * True if the host has recently failed, was a bad target of a copy, or is sick. Such a host is the last choice for a
+   * repair, and balancing must not bring back the replicas that have just left it.
    */
   isAvoided(hostId: HostId): boolean {
     const host = this.host(hostId);
     if (host?.state === "Failing" || (host?.isUnsteady === true && this.view.detector.failingAlike === undefined))
       return true;
-    return this.#remembered.has(this.#sickKey(hostId)) || this.copies.badTargets.has(hostId);
+    return this.isSick(hostId) || this.copies.badTargets.has(hostId);
   }
 
   get copies(): Copies {
     this.#copies ??= new Copies(this.view, this.current);
     return this.#copies;
-  }
-
-  #sickKey(hostId: HostId): string {
-    return `${SICK}${hostId}.${this.host(hostId)?.incarnation?.counter}`;
-  }
-
-  /**
-   * Time since which `key` has been true in every pass without interruption. Now, if it was not true in the last pass.
-   */
-  since(key: string): number {
-    const known = this.#remembered.get(key) ?? this.view.memory.get(key) ?? this.nowMs;
-    this.#remembered.set(key, known);
-    return known;
-  }
-
-  /** The lowest value that `key` has had in every pass without interruption. */
-  lowest(key: string, value: number): number {
-    const lowest = Math.min(value, this.view.memory.get(key) ?? value);
-    this.#remembered.set(key, lowest);
-    return lowest;
-  }
-
-  /** `key` was true in the last pass. */
-  remembers(key: string): boolean {
-    return this.view.memory.has(key);
-  }
-
-  /** True when `key` has been true for at least `forMs`. */
-  held(key: string, forMs: number): boolean {
-    return this.nowMs - this.since(key) >= forMs;
-  }
-
-  get memory(): PlanMemory {
-    return this.#remembered;
   }
 
   /** All registered hosts, in table order. */
@@ -325,8 +274,8 @@ export class PlanContext {
 
   /** True if no copy to the host has begun or ended for so long that a repair stops waiting for the host. */
   finishesNoCopies(hostId: HostId): boolean {
-    const key = `copies.${hostId}.${this.incoming(hostId)}.${this.#incomingIds.get(hostId)}`;
-    return this.held(key, Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs));
+    const timeoutMs = Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs);
+    return this.memory.host(hostId).hasLasted("sameCopies", timeoutMs, this.#incomingIds.get(hostId));
   }
 
   incomingLarge(hostId: HostId): number {

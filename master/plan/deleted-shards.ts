@@ -30,7 +30,7 @@ export class TombstoneCollector {
     const { gone, lost, isAnyAwaited } = this.#hosts;
     if (isAnyAwaited || ctx.view.image.replicasOf(shardId).some(({ hostId }) => !gone.has(hostId))) return;
     if ([...membersOfShard(shard)].some(([, hostId]) => lost.has(hostId))) return;
-    if (ctx.held(`forget.${shardId}`, ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
+    if (ctx.memory.shard(shardId).hasLasted("withoutData", ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
   }
 
   actions(): PlannedAction[] {

@@ -77,7 +77,7 @@ export function repeated(
 ): PlannedAction | undefined {
   const incarnation = ctx.view.image.report(hostId)?.incarnation.counter ?? 0;
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
-  const sinceMs = ctx.since(`${name}.${hostId}`);
+  const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
   // Two masters count attempts independently. The term keeps their request ids apart. A host executes an id
   // once, so the time keeps this request apart from an earlier one for the same thing.
@@ -119,7 +119,7 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
 function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }: ReplicaObservation): boolean {
   const { db, config, wallClockMs } = ctx.view;
   const { zombieHoldMs } = config.timing;
-  if (ctx.held(`zombie.${shard.shardId}.${replicaId}.${hostId}`, zombieHoldMs)) return true;
+  if (ctx.memory.member(shard.shardId, replicaId).hasLasted(`zombieOn:${hostId}`, zombieHoldMs)) return true;
   // A failing host never reports for that long, and would load the replica at each start. So the shard's time counts.
   if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
   const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);

@@ -14,6 +14,7 @@ export {
   forecastDrain,
   placeChange,
 } from "./forecast.js";
+export { NO_MEMORY, type PlanMemory } from "./memory.js";
 export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
@@ -41,7 +42,6 @@ export {
   type NotDone,
   type Plan,
   type PlanConfig,
-  type PlanMemory,
   type PlannedAction,
   type PlannerAnswer,
   type PlanView,

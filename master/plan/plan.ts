@@ -27,6 +27,7 @@ import { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
 import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
+import { NO_MEMORY } from "./memory.js";
 import { orderedLeaders } from "./orders/leader-move.js";
 import { followPlanner } from "./orders/planner-moves.js";
 import { type Backlog, backlogWaits } from "./repair/backlog.js";
@@ -60,7 +61,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   if (!detector.connected) {
     const notDone = detector.reasons.map(ofPlanner);
     const counts = { healthyShards: 0, ailingShards: 0, unavailableShards: 0 };
-    const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: new Map() };
+    const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: NO_MEMORY };
     return { ...nothing, notDone, coverage: { led: 0, shards: living } };
   }
   const ctx = new PlanContext(view, nowMs, seed);
@@ -122,7 +123,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   }
   const counts = { healthyShards: living - ailing, ailingShards: ailing, unavailableShards: unavailable };
   const coverage = { led: living - leaderless, shards: living };
-  return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory, unrelieved };
+  return { actions: allowed, notDone, shards, ...counts, open, coverage, memory: ctx.memory.finish(), unrelieved };
 }
 
 function ofPlanner(wait: Wait): NotDone {
@@ -280,7 +281,7 @@ function byMargin(passes: readonly ShardPass[]): ShardPass[] {
 function wantedInOrder(ctx: PlanContext, passes: readonly ShardPass[]): Wanting[] {
   const wanting = passes
     .filter((pass) => pass.wantedOperation !== undefined)
-    .map((pass) => ({ pass, sinceMs: ctx.since(`want.${pass.shard.shardId}`) }));
+    .map((pass) => ({ pass, sinceMs: ctx.memory.shard(pass.shard.shardId).run("queued") }));
   return wanting.sort(
     (a, b) =>
       a.pass.status.margin - b.pass.status.margin ||

@@ -6,6 +6,7 @@
  * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
  * neither live nor lost, and the planner waits.
  */
+
 import { isFenced } from "../../shared/codec/older-peers.js";
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -14,8 +15,9 @@ import { compareMembership, type Operation, type ShardRecord, targetOf } from ".
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { type MemberCondition, standsStill } from "./member-condition.js";
+import type { ProgressRecord } from "./memory.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
-import { setbackOf } from "./repair/progress.js";
+import { checkProgress, type ProgressProblem, trackProgress } from "./repair/progress.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
@@ -33,6 +35,9 @@ export interface MemberFacts {
   readonly leaving: boolean;
   /** Its host keeps failing, or it has long been behind its leader and does not catch up. */
   readonly unsound?: "failing" | "behind" | undefined;
+  /** Set while a confirmed leader reports that the member is not caught up. */
+  readonly progress?: ProgressRecord | undefined;
+  readonly progressProblem?: ProgressProblem | undefined;
   readonly match: number;
   /** As of its last report. Healthy replicas report their position only now and then. */
   readonly applied: number;
@@ -162,7 +167,15 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const live = condition === "running" && caughtUp && !isUnfit;
   const isLagging = runs && !isNew && trouble === undefined && (!live || progress?.behindMs !== undefined);
   const lag = isLagging ? "lags" : condition === "silent" && isStranded(ctx, hostId, progress) ? "stranded" : "none";
-  const unsound = ctx.host(hostId)?.fails ? "failing" : isBehind(around, member, lag) ? "behind" : undefined;
+  const isUnheard = (progress?.silentMs ?? 0) > ctx.view.config.memberSilentMs;
+  const isLoading = isNew ? restoring : isUnheard || info?.pending === true;
+  const isTracked = leader !== undefined && (isNew ? !live : isLagging && progress !== undefined);
+  const step = isNew ? operation.step : undefined;
+  const follower = isTracked ? { shard, leader, replicaId, hostId, isLoading, step } : undefined;
+  const tracked = follower && trackProgress(ctx, follower);
+  const progressProblem = follower && tracked && checkProgress(ctx, follower, tracked);
+  const fails = ctx.host(hostId)?.fails === true;
+  const unsound = fails ? "failing" : isBehind(around, member, lag, progressProblem) ? "behind" : undefined;
   return {
     replicaId,
     hostId,
@@ -170,6 +183,8 @@ function memberFacts(around: Around, member: Member): MemberFacts {
     condition,
     live,
     unsound,
+    progress: tracked,
+    progressProblem,
     restoring,
     lost: isLost(ctx, shard, member, condition),
     leaving: record?.draining === true || record?.removed === true || overdue || unsound !== undefined,
@@ -187,21 +202,17 @@ function memberFacts(around: Around, member: Member): MemberFacts {
  * there in good time. It stays so while an operation replaces it. The new member of an operation is judged in
  * repair/bad-target.ts.
  */
-function isBehind(around: Around, { replicaId, hostId }: Member, lag: "none" | "lags" | "stranded"): boolean {
-  const { ctx, shard, leader } = around;
+function isBehind(
+  { ctx, shard }: Around,
+  { replicaId, hostId }: Member,
+  lag: "none" | "lags" | "stranded",
+  problem: ProgressProblem | undefined,
+): boolean {
   if (lag === "none" && shard.operationId === 0) return false;
-  const key = `behind.${shard.shardId}.${replicaId}`;
-  if (lag !== "stranded" && !ctx.remembers(key)) {
-    const progress = leader?.info.progress.find((p) => p.replicaId === replicaId);
-    if (lag === "none" || leader === undefined || progress === undefined || ctx.view.detector.failingAlike)
-      return false;
-    // Under heavy writes a sound member is always many entries behind, but never for long.
-    const isHeard = progress.silentMs <= ctx.view.config.memberSilentMs;
-    if (isHeard && progress.behindMs === undefined) return false;
-    const isLoading = !isHeard || ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.pending === true;
-    if (setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step: 0, key }) === undefined) return false;
-  }
-  ctx.since(key);
+  const timers = ctx.memory.member(shard.shardId, replicaId);
+  const isBehindNow = lag === "stranded" || (lag === "lags" && problem !== undefined);
+  if (!isBehindNow && !timers.wasRunning("behind")) return false;
+  timers.run("behind");
   ctx.noteSick(hostId);
   return true;
 }
@@ -214,7 +225,7 @@ function isStranded(ctx: PlanContext, hostId: HostId, progress: MemberProgress |
   const host = ctx.host(hostId);
   if (host?.inquiry?.kind !== "answered" || ctx.view.detector.failingAlike !== undefined) return false;
   const { downMs } = ctx.view.config.timing;
-  return ctx.held(`answers.${hostId}`, downMs) && (progress?.silentMs ?? 0) >= downMs;
+  return ctx.memory.host(hostId).hasLasted("answersWithoutBus", downMs) && (progress?.silentMs ?? 0) >= downMs;
 }
 
 /** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */
@@ -232,11 +243,11 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 function isOverdue({ ctx, leader }: Around, hostId: HostId, info: ClusterInfo, trouble: ApplyTrouble): boolean {
   const { kind, servesOn } = trouble;
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
-  const key = `stalled.${info.shardId}.${info.replicaId}`;
+  const timers = ctx.memory.member(info.shardId, info.replicaId);
   // Only a leader's report may show that it is at fault, and each change of the members leaves a pass without one.
-  if (kind === "stuck" && leader === undefined && ctx.remembers(key)) ctx.since(key);
+  if (kind === "stuck" && leader === undefined) timers.keep("troubled");
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
-  if (!ctx.held(key, ctx.view.config.timing.downMs)) return false;
+  if (!timers.hasLasted("troubled", ctx.view.config.timing.downMs)) return false;
   ctx.noteSick(hostId);
   return true;
 }
@@ -295,7 +306,7 @@ function isLost(ctx: PlanContext, shard: ShardRecord, member: Member, condition:
       return true;
     case "absent":
       // The report may be older than the start of the replica, so the absence must last.
-      return ctx.held(`absent.${shard.shardId}.${member.replicaId}`, ctx.view.config.timing.suspectMs);
+      return ctx.memory.member(shard.shardId, member.replicaId).hasLasted("absent", ctx.view.config.timing.suspectMs);
     default:
       return false;
   }

@@ -1,10 +1,12 @@
 /** Input and output types of the planner. They are values only; the planner keeps no state between calls. */
+
 import { LIMITS } from "../../shared/limits.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { ShardPlacement } from "../../shared/types/placement.js";
 import type { Command, MasterView } from "../db/index.js";
 import type { DetectorView, DetectTiming, ObservationView } from "../detect/index.js";
+import type { PlanMemory } from "./memory.js";
 import type { ResourceName } from "./placement/resources.js";
 import type { ReliefObstacle, Wait } from "./waits.js";
 
@@ -72,12 +74,6 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
     forgetMs: Math.max(600_000, 2 * timing.downMs),
   };
 }
-
-/**
- * For each condition (key) the effective time at which it was first observed. This is how a pure function knows how
- * long a condition has lasted. Pass in what the last call returned; a new leader starts with an empty map.
- */
-export type PlanMemory = ReadonlyMap<string, number>;
 
 /** The latest result of the operator's planner module. */
 export interface PlannerAnswer {

@@ -4,7 +4,7 @@
  */
 import { applyCommand, MasterState, type ReplicaPlace } from "../../master/db/index.js";
 import { deriveTiming, FailureDetector, ObservationImage, registeredHosts } from "../../master/detect/index.js";
-import { derivePlanConfig, type Plan, type PlanView, plan } from "../../master/plan/index.js";
+import { derivePlanConfig, NO_MEMORY, type Plan, type PlanView, plan } from "../../master/plan/index.js";
 import type { ClusterInfo, NodeHostInfo, ShardLoad } from "../../shared/types/control.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { info, replica } from "./detect/detect-fixtures.js";
@@ -56,7 +56,7 @@ export function bigDeployment(options: BigOptions): { readonly view: PlanView; r
     config: derivePlanConfig(timing),
     masterLineage: 0,
     masterTerm: 1,
-    memory: new Map(),
+    memory: NO_MEMORY,
     observeOnly: "",
     balanceUntilMs: 0,
     refusals: new Map(),

@@ -7,6 +7,7 @@ import { applyBytes, type Command, type CommandResult, encodeCommand, type Shard
 import { type DetectTiming, FailureDetector, ObservationImage, registeredHosts } from "../../master/detect/index.js";
 import {
   DirtyShards,
+  NO_MEMORY,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -28,7 +29,7 @@ export class WorldMaster {
   image: ObservationImage;
   /** The rotation is off, because it would check every shard of a small world and hide missed changes. */
   dirtyShards = new DirtyShards(0);
-  memory: PlanMemory = new Map();
+  memory: PlanMemory = NO_MEMORY;
   readonly refusals = new Map<string, HostResult>();
   linked = true;
 
@@ -137,7 +138,7 @@ export class World extends WorldModel {
     this.master().detector.onLeadership(false, this.nowMs);
     this.leading = to;
     this.term += 1;
-    this.master().memory = new Map();
+    this.master().memory = NO_MEMORY;
     this.master().dirtyShards.clear();
     this.master().detector.onLeadership(true, this.nowMs);
   }

@@ -24,7 +24,6 @@ import {
   toleranceOf,
 } from "./leader-round.js";
 
-const EVEN = "leaders.even";
 /**
  * Pause after a round without result, per shard. Checking a shard takes some microseconds, so these checks never use
  * more than a few percent of a core.
@@ -41,7 +40,10 @@ export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): S
   const { reportIntervalMs } = ctx.view.config.timing;
   // Pause after a round that found nothing to do, because each round must look up the leader of every shard.
   const restMs = MS_PER_SHARD * ctx.view.db.shards.size;
-  if (ctx.cooling("leaders", 4 * reportIntervalMs) || ctx.cooling(EVEN, restMs)) {
+  if (
+    ctx.memory.isCooling(["leadersMoved"], 4 * reportIntervalMs) ||
+    ctx.memory.isCooling(["leadersChecked"], restMs)
+  ) {
     keepUneven(ctx);
     return { actions: [], stuck: undefined };
   }
@@ -68,7 +70,7 @@ export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): S
   }
   yield* spread(round, led);
   const stuck = round.actions.length === 0 ? yield* relieve(round, led) : undefined;
-  ctx.noteCool(round.actions.length > 0 ? "leaders" : EVEN);
+  ctx.memory.startCooldown([round.actions.length > 0 ? "leadersMoved" : "leadersChecked"]);
   return { actions: round.actions, stuck };
 }
 
@@ -88,11 +90,10 @@ function isEven(ctx: PlanContext, counts: Counts): boolean {
   return Math.max(...counts.values()) - Math.min(...counts.values()) <= toleranceOf({ ctx, counts });
 }
 
-const UNEVEN = "leaders.uneven";
-
 /** Must be called in every pass that skips leader balancing. Otherwise the start time of an imbalance is lost. */
 export function keepUneven(ctx: PlanContext): void {
-  for (const key of [UNEVEN, BUSY]) if (ctx.remembers(key)) ctx.since(key);
+  ctx.memory.cluster.keep("leadersUneven");
+  ctx.memory.cluster.keep("loadUneven");
 }
 
 /**
@@ -101,7 +102,7 @@ export function keepUneven(ctx: PlanContext): void {
  */
 function* spread(round: Round, led: readonly Led[]): Sliced<void> {
   const { ctx, counts } = round;
-  if (isEven(ctx, counts) || !ctx.held(UNEVEN, ctx.view.config.calmMs)) return;
+  if (isEven(ctx, counts) || !ctx.memory.cluster.hasLasted("leadersUneven", ctx.view.config.calmMs)) return;
   const tolerance = toleranceOf(round);
   for (const one of led) {
     yield;
@@ -116,8 +117,6 @@ function* spread(round: Round, led: readonly Led[]): Sliced<void> {
     if (better !== undefined) give(round, facts, better, "that host has fewer leaders");
   }
 }
-
-const BUSY = "leaders.busy";
 
 interface Extremes {
   readonly coolest: HostId;
@@ -140,7 +139,7 @@ function effortsOf(ctx: PlanContext, counts: Counts): Extremes | undefined {
 function* relieve(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
   const { ctx } = round;
   const efforts = effortsOf(ctx, round.counts);
-  if (efforts === undefined || !ctx.held(BUSY, ctx.view.config.calmMs)) return undefined;
+  if (efforts === undefined || !ctx.memory.cluster.hasLasted("loadUneven", ctx.view.config.calmMs)) return undefined;
   const isKnown = led.some(({ hostId, load }) => hostId === efforts.hottest && load !== undefined);
   if (isKnown) return yield* relieveHot(round, led);
   yield* relieveAny(round, led, efforts);

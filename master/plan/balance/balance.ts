@@ -47,11 +47,11 @@ export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
     return isWanted ? { actions: [], waits: [{ kind: "balancing", obstacle: why }] } : NOTHING;
   }
   // Reports change slowly, and checking all shards in every pass would cost too much.
-  if (ctx.cooling("balance", Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs))) {
+  if (ctx.memory.isCooling(["balanceRound"], Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs))) {
     keepUneven(ctx);
     return NOTHING;
   }
-  ctx.noteCool("balance");
+  ctx.memory.startCooldown(["balanceRound"]);
   const recent = movedLately(ctx);
   const actions: PlannedAction[] = [];
   yield* improve(ctx, recent, actions);
@@ -78,7 +78,7 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefine
     if (!CALM.has(state)) return { kind: "hostAway", hostId: host.hostId, state };
   }
   const { calmMs } = ctx.view.config;
-  return ctx.held("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
+  return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
 }
 
 /** Moves voters to hosts that fit the placement rules or the spread better. */
@@ -178,8 +178,6 @@ function order(a: HostRecord, b: HostRecord): number {
   return a.hostId < b.hostId ? -1 : 1;
 }
 
-const WAY = "hot.way";
-
 /**
  * Moves a follower of a hot shard to a less busy host, which can lead the shard afterwards. The numbers of replicas
  * stay even.
@@ -187,7 +185,7 @@ const WAY = "hot.way";
 function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard): PlannedAction[] {
   const moved = recent.get(shard.shardId);
   // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
-  const facts = moved?.hot === true || ctx.cooling(WAY, ctx.view.config.coolMs) ? undefined : settled(ctx, shard);
+  const facts = moved?.hot === true || ctx.memory.isCooling(["hotFollowerMoved"]) ? undefined : settled(ctx, shard);
   if (facts === undefined) return [];
   const tolerance = toleranceOf(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
@@ -198,7 +196,7 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
     for (const victim of followers) {
       const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(victim.hostId) - 1);
       if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayGo(ctx, facts, victim, to)) continue;
-      ctx.noteCool(WAY);
+      ctx.memory.startCooldown(["hotFollowerMoved"]);
       return [startMove(ctx, facts, { victim, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
     }
   }

@@ -33,7 +33,6 @@ const PART_MAX = 0.75;
 /** A shard that moves the other way must have at most this part of the hot shard's load. */
 const QUIET_PART = 0.25;
 const EXCHANGES_TRIED_MAX = 64;
-const RELIEVED = "leaders.relieved";
 
 /** A hot shard that cannot be led on a less busy host, because it has no voter there. */
 export interface StuckShard extends Led {
@@ -84,7 +83,7 @@ function requestsOf({ load }: Led): number {
 /** Transfers the leaderships of hot shards. If none can be transferred, returns the hottest shard that is stuck. */
 export function* relieveHot(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
   const { ctx, actions } = round;
-  if (ctx.cooling(RELIEVED, ctx.view.config.calmMs)) return undefined;
+  if (ctx.memory.isCooling(["hotLeaderMoved"], ctx.view.config.calmMs)) return undefined;
   const efforts = new Efforts(round, led);
   const hot = led.filter((one) => efforts.of(one) >= HOT_MIN).sort((a, b) => efforts.of(b) - efforts.of(a));
   let stuck: StuckShard | undefined;
@@ -100,7 +99,7 @@ export function* relieveHot(round: Round, led: readonly Led[]): Sliced<StuckShar
     else if (able.length === 0) stuck ??= { ...one, better };
   }
   if (actions.length === 0) return stuck;
-  ctx.noteCool(RELIEVED);
+  ctx.memory.startCooldown(["hotLeaderMoved"]);
   return undefined;
 }
 

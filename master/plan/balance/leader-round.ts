@@ -57,7 +57,7 @@ export function countOf({ counts }: Round, hostId: HostId): number {
  */
 export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
-  if (ctx.cooling(`lead.${shard.shardId}`, ctx.view.config.coolMs)) return undefined;
+  if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
   if (facts.leader === undefined || isLeaderStill(facts)) return undefined;
   return facts.leader.info.progress.some(({ copy }) => copy !== undefined) ? undefined : facts;
@@ -85,6 +85,6 @@ export function give(round: Round, facts: ShardFacts, to: Candidate, why: string
   done.add(shard.shardId);
   counts.set(from, (counts.get(from) ?? 1) - 1);
   counts.set(to.hostId, (counts.get(to.hostId) ?? 0) + 1);
-  ctx.noteCool(`lead.${shard.shardId}`);
+  ctx.memory.startCooldown(["leaderChosen", shard.shardId]);
   return true;
 }

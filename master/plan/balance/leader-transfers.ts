@@ -3,10 +3,12 @@
  * unavailable. This needs no operation: it changes no membership, can be repeated at any time, and depends on the
  * current state only.
  */
+
 import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
+import type { TransferPurpose } from "../memory.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
@@ -14,6 +16,8 @@ import { isFaster } from "./slow-hosts.js";
 
 const SLOW_WEIGHT = 1e9;
 const COLD_WEIGHT = 1e6;
+/** A step waits this many times `retryMs` for a leadership transfer. */
+const TRANSFER_RETRIES = 4;
 
 export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { leader } = facts;
@@ -56,7 +60,7 @@ export function handOver(
   if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
   const { replicaId } = target;
   const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
-  ctx.since(choiceKey(facts, target));
+  ctx.memory.member(shard.shardId, replicaId).run("nextLeader");
   const request = { ctx, shard, hostId, replicaId, text, key: "lead" };
   const action = repeated(request, { kind: "transferLeader", replicaId });
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
@@ -66,8 +70,13 @@ export function hasSuccessor(ctx: PlanContext, facts: ShardFacts, fits: (hostId:
   return successor(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
 }
 
-function choiceKey(facts: ShardFacts, m: MemberFacts): string {
-  return `leads.${facts.shard.shardId}.${m.replicaId}`;
+/**
+ * True while a step should still wait for the leadership to move. The step continues after a timeout, because a
+ * transfer that never succeeds must not block it.
+ */
+export function mayAwaitTransfer(ctx: PlanContext, { shard, leader }: ShardFacts, purpose: TransferPurpose): boolean {
+  const epoch = purpose === "diverged" ? leader?.info.replicaId : shard.operationId;
+  return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
 }
 
 /** Of the live voters on healthy hosts the one chosen before, otherwise the one whose host leads the fewest shards. */
@@ -78,7 +87,7 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
     if (!m.live || !fits(m.hostId) || ctx.whySheds(m.hostId) !== undefined || ctx.isFull(m.hostId)) continue;
     const state = ctx.host(m.hostId)?.state;
     if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
-    if (ctx.remembers(choiceKey(facts, m))) return m;
+    if (ctx.memory.member(facts.shard.shardId, m.replicaId).wasRunning("nextLeader")) return m;
     // A host that is cold or receives large copies is a bad choice, and a slow one or an unchecked replica the last.
     // All are better than a host that is taken out of use.
     const isHindered = ctx.isCold(m.hostId) || ctx.incomingLarge(m.hostId) > 0;

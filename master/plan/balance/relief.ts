@@ -43,7 +43,7 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Re
 function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;
   if (ctx.room.comingBytes(hostId, resource) > 0) return true;
-  return !ctx.held(`short.${hostId}.${resource.name}`, ctx.view.config.timing.suspectMs);
+  return !ctx.memory.host(hostId).hasLasted(`${resource.name}Short`, ctx.view.config.timing.suspectMs);
 }
 
 function whyNotNow(

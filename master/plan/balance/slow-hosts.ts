@@ -7,9 +7,11 @@
  * Slow hosts are determined once per pass (PlanContext.slow) and remembered between passes, so that a host near the
  * limit does not alternate. A new leader starts without this memory.
  */
+
 import type { HostLoad } from "../../../shared/types/control.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { CurrentReports, HostView } from "../../detect/index.js";
+import type { PassMemory } from "../memory.js";
 import type { PlanView } from "../types.js";
 
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
@@ -40,9 +42,7 @@ interface Pass {
   readonly view: PlanView;
   readonly current: CurrentReports;
   host(hostId: HostId): HostView | undefined;
-  remembers(key: string): boolean;
-  since(key: string): number;
-  held(key: string, forMs: number): boolean;
+  readonly memory: PassMemory;
 }
 
 export function slowHosts(ctx: Pass): SlowHosts {
@@ -71,11 +71,11 @@ export function slowHosts(ctx: Pass): SlowHosts {
 /** A host counts as slow after `slowMs` above the limit, and as recovered after `slowWellMs` below half of it. */
 function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; readonly well: boolean }): boolean {
   const { slowMs, slowWellMs } = ctx.view.config;
-  const flag = `slow.${hostId}`;
-  const stays = ctx.remembers(flag)
-    ? !(now.well && ctx.held(`slow-well.${hostId}`, slowWellMs))
-    : now.slow && ctx.held(`slow-begins.${hostId}`, slowMs);
-  if (stays) ctx.since(flag);
+  const timers = ctx.memory.host(hostId);
+  const stays = timers.wasRunning("slow")
+    ? !(now.well && timers.hasLasted("fastAgain", slowWellMs))
+    : now.slow && timers.hasLasted("aboveSlowLimit", slowMs);
+  if (stays) timers.run("slow");
   return stays;
 }
 

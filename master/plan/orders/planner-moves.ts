@@ -93,7 +93,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
         refusal ??= { blocked: { kind: "move", hostId: host.hostId, obstacle } };
         continue;
       }
-      ctx.noteCool(`left.${shardId}.${victim.hostId}`);
+      ctx.memory.startCooldown(["replicaLeft", shardId, victim.hostId]);
       return startMove(ctx, facts, { victim, host, why: `move to ${host.hostId} requested: ${why}` });
     }
   }
@@ -108,12 +108,12 @@ function whyLater(
   { hostId }: HostRecord,
 ): MoveObstacle | undefined {
   const { shardId, failure } = shard;
-  const { coolMs, retryMaxMs } = ctx.view.config;
-  if (failure !== undefined && !ctx.held(`planner.failed.${shardId}.${failure.count}`, retryMaxMs)) {
+  const { retryMaxMs } = ctx.view.config;
+  if (failure !== undefined && !ctx.memory.shard(shardId).hasLasted("moduleRetryDelay", retryMaxMs, failure.count)) {
     return { kind: "failed", reason: failure.reason };
   }
   if (ctx.repairsOpen > 0) return { kind: "repairs" };
-  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return { kind: "justLeft" };
+  if (ctx.memory.isCooling(["replicaLeft", shardId, hostId])) return { kind: "justLeft" };
   if (ctx.room.isLow(hostId, shardId)) return { kind: "lowRoom" };
   return ctx.mayMove(victim.hostId, hostId) ? undefined : { kind: "moveLimit" };
 }
@@ -121,16 +121,15 @@ function whyLater(
 function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): Step {
   const { shard, leader } = facts;
   if (leader.hostId === hostId) return undefined;
-  const { coolMs } = ctx.view.config;
   const blocked = (obstacle: LeadObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
   const target = facts.voters.find((m) => m.hostId === hostId);
   if (target === undefined) return blocked({ kind: "noVoter" });
-  if (ctx.cooling(`lead.${shard.shardId}`, coolMs)) return blocked({ kind: "chosenLately" });
-  if (ctx.cooling(`led.${shard.shardId}.${hostId}`, coolMs)) return blocked({ kind: "justLeft" });
+  if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return blocked({ kind: "chosenLately" });
+  if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked({ kind: "justLeft" });
   const against = whyNotLead(ctx, facts, target);
   if (against !== undefined) return blocked(against);
   if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked({ kind: "transferLimit" });
-  ctx.noteCool(`led.${shard.shardId}.${leader.hostId}`);
+  ctx.memory.startCooldown(["leaderLeft", shard.shardId, leader.hostId]);
   const { replicaId } = target;
   const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
   const key = "planner";

@@ -1,5 +1,5 @@
 /**
- * Gives up the target of an operation that keeps failing, gets no further, or is far slower than others. The next
+ * Gives up the target of an operation that keeps failing, makes no progress, or is far slower than others. The next
  * operation then chooses another host.
  *
  * Invariant: the only possible copy is never given up for being slow.
@@ -12,30 +12,25 @@ import { type ReaderSlot, readersOf } from "../placement/non-votings.js";
 import { placeReplica } from "../placement/placement.js";
 import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import { crashedBy } from "./crash-spread.js";
-import { setbackOf } from "./progress.js";
 
-/** The note with which the operation fails; undefined = it keeps its target. Must be called in every pass. */
+/** The note with which the operation fails; undefined = it keeps its target. */
 export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
-  const { shard, leader } = facts;
   const target = targetOf(operation, "join");
   // Until the target is a member, the operation waits for the leader.
   const member = facts.members.find(({ replicaId }) => replicaId === target?.replicaId);
-  if (leader === undefined || member === undefined) return undefined;
-  const { hostId, replicaId, live, restoring: isLoading } = member;
+  if (facts.leader === undefined || member === undefined) return undefined;
+  const { hostId, progressProblem: problem } = member;
   if (crashedBy(ctx, facts).includes(hostId))
     return "the crashes of the shard's hosts have followed it to the new host";
   const fails = ctx.host(hostId)?.fails === true;
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
-  if (live || ctx.view.detector.failingAlike !== undefined) return undefined;
-  const { operationId, step } = operation;
-  const setback = setbackOf(ctx, { shard, leader, replicaId, hostId, isLoading, step, key: `${operationId}` });
-  if (setback === undefined) return undefined;
+  if (problem === undefined) return undefined;
   // A move is not urgent: it may be slow, and needs no other host to be given up.
-  const isSlow = setback.kind === "slow";
+  const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
-  if (setback.kind === "stands") return `the new replica has got no further for ${spanText(setback.forMs)}`;
-  const speeds = [setback.bytesPerSecond, setback.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
+  if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;
+  const speeds = [problem.bytesPerSecond, problem.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }
 
@@ -44,13 +39,18 @@ export function canTakeItsPlace(ctx: PlanContext, old: MemberFacts | undefined):
   return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";
 }
 
-/** `isChoosy`: the copy would end some time, so a host to which one has lately failed is no alternative. */
-function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation, isChoosy: boolean): boolean {
+/** `excludeFailedTargets`: the copy will finish eventually, so a recently failed target is no alternative. */
+function hasOtherHost(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  operation: Operation,
+  excludeFailedTargets: boolean,
+): boolean {
   const { shardId, spec } = facts.shard;
   const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
   const old = facts.members.find(({ replicaId }) => replicaId === targetOf(operation, "remove")?.replicaId);
-  if (!isChoosy && canTakeItsPlace(ctx, old)) return true;
+  if (!excludeFailedTargets && canTakeItsPlace(ctx, old)) return true;
   const [taken, staying] = [hostsHolding(ctx, facts), stayingHosts(facts, old)];
   const placement = placeReplica(ctx, {
     shardId,
@@ -63,7 +63,7 @@ function hasOtherHost(ctx: PlanContext, facts: ShardFacts, operation: Operation,
     limited: false,
     isUrgent: true,
   });
-  return "place" in placement && !(isChoosy && ctx.copies.badTargets.has(placement.place.hostId));
+  return "place" in placement && !(excludeFailedTargets && ctx.copies.badTargets.has(placement.place.hostId));
 }
 
 /** The slot that the new non-voting member would leave empty. */

@@ -54,6 +54,13 @@ export function retryDelayMs(ctx: PlanContext, attempt: number): number {
   return backoffMs(retryMs, retryMaxMs, attempt - 1);
 }
 
+/** True if the current attempt of a step has had no effect for so long that the next attempt is due. */
+export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step, attempt }: Operation): boolean {
+  return ctx.memory
+    .shard(shardId)
+    .hasLasted("attempt", retryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
+}
+
 /** Why the host of a new replica is given up; undefined = it works or may come back. */
 export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlace): string | undefined {
   const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];

@@ -9,34 +9,33 @@ import type { ShardFacts } from "../shard-status.js";
 
 /** An unreached host is named for this long afterwards, because its members come and go with each new connection. */
 const NAMED_MS_MAX = 120_000;
-const GAP = "unreached";
 
 /** Says that the new member has its snapshot, but does not gain on the log; empty = it does, or there is none. */
 export function lagText(ctx: PlanContext, { operation, leader, members }: ShardFacts): string {
   const step = operation?.steps[operation.step];
   const member = step?.kind === "catchUp" ? members.find((m) => m.replicaId === step.targets[0]?.replicaId) : undefined;
   if (leader === undefined || member?.condition !== "running" || member.match === 0) return "";
-  if (member.live || member.restoring) return "";
-  const [key, gap] = [`gap.${operation?.operationId}`, leader.info.commit - member.match];
+  if (member.progress === undefined || member.restoring) return "";
+  const gap = leader.info.commit - member.match;
   const forMs = ctx.view.config.timing.disconnectedMs;
-  if (!ctx.held(`${key}.${ctx.lowest(key, gap)}`, forMs)) return "";
+  if (ctx.nowMs - member.progress.gainedMs < forMs) return "";
   const what = `the new replica ${member.replicaId} on ${member.hostId} cannot catch up`;
   const evidence = `it is ${gap} entries behind, and has not gained for ${durationText(forMs)}`;
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 
 /** Remembers the pairs of hosts between which a leader does not hear a voter, or cannot bring it forward. */
-export function noteUnreached(ctx: PlanContext, { shard, leader, voters }: ShardFacts): void {
+export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts): void {
   const { memberSilentMs } = ctx.view.config;
-  for (const { replicaId, hostId, condition, live, match, trouble } of voters) {
+  for (const { replicaId, hostId, condition, live, trouble, progress: tracked } of voters) {
     if (live || trouble !== undefined || (condition !== "running" && condition !== "unconfirmed")) continue;
     const progress = leader?.info.progress.find((member) => member.replicaId === replicaId);
     const host = ctx.host(hostId);
     if (leader === undefined || progress === undefined || host?.state !== "Up" || ctx.isFull(hostId)) continue;
     // A silence that began before the host was up says nothing about its network.
     const isSilent = progress.silentMs > memberSilentMs && ctx.nowMs - host.sinceMs > 2 * memberSilentMs;
-    const key = `still.${shard.shardId}.${replicaId}.${match}.${progress.copy?.sentBytes}`;
-    if (isSilent || ctx.held(key, 2 * memberSilentMs)) ctx.noteCool(gapKey(ctx, hostId, leader.hostId));
+    const isStalled = tracked !== undefined && ctx.nowMs - tracked.movedMs >= 2 * memberSilentMs;
+    if (isSilent || isStalled) ctx.memory.noteBrokenLink(hostId, leader.hostId);
   }
 }
 
@@ -46,9 +45,10 @@ export function noteUnreached(ctx: PlanContext, { shard, leader, voters }: Shard
  */
 export function unreachedHosts(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();
-  for (const key of ctx.coolingKeys(GAP, NAMED_MS_MAX)) {
-    const [, member = "", leader = ""] = key.split(" ");
-    if (key !== gapKey(ctx, member, leader)) continue;
+  for (const { memberHostId: member, leaderHostId: leader, atMs } of ctx.view.memory.brokenLinks.values()) {
+    // Evidence from before a host changed its state does not count.
+    const isOutdated = [member, leader].some((hostId) => (ctx.host(hostId)?.sinceMs ?? 0) > atMs);
+    if (isOutdated || ctx.nowMs - atMs >= NAMED_MS_MAX) continue;
     peers.set(member, new Set(peers.get(member)).add(leader));
     peers.set(leader, new Set(peers.get(leader)).add(member));
   }
@@ -58,9 +58,4 @@ export function unreachedHosts(ctx: PlanContext): ReadonlyMap<HostId, readonly H
     if (unexplained.length > 0) named.set(hostId, unexplained);
   }
   return named;
-}
-
-/** A host that changes its state is judged anew. */
-function gapKey(ctx: PlanContext, member: HostId, leader: HostId): string {
-  return `${GAP} ${member} ${leader} ${ctx.host(member)?.sinceMs} ${ctx.host(leader)?.sinceMs}`;
 }

@@ -9,17 +9,18 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
+import { handOver, hasSuccessor, mayAwaitTransfer } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import { isExpendable, type MemberFacts, type ShardFacts } from "../shard-status.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 import { whyBadTarget } from "./bad-target.js";
-import { advance, finish, requestTo, retryDelayMs, stepRequestId, whyHostLost } from "./host-requests.js";
+import { advance, finish, hasAttemptExpired, requestTo, stepRequestId, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
+import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
 
 /** The note with which a step begins. */
 export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
@@ -122,13 +123,8 @@ function memberOf(facts: ShardFacts, place: ReplicaPlace): MemberFacts | undefin
   return facts.members.find((m) => m.replicaId === place.replicaId);
 }
 
-interface End {
-  readonly state: "done" | "canceled" | "failed";
-  readonly note: string;
-}
-
 /** Why the operation must end now; undefined = it continues. Checked in every pass. */
-function whyEnd(running: RunningOperation): End | undefined {
+function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const { facts, operation } = running;
   const newcomer = targetOf(operation, "join");
   const victim = targetOf(operation, "remove");
@@ -165,7 +161,11 @@ function whyEnd(running: RunningOperation): End | undefined {
  * the copied data is used for the next one. An operation that has removed its old voter or added its witness is
  * completed.
  */
-function inTrouble(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
+function inTrouble(
+  facts: ShardFacts,
+  newcomer: ReplicaPlace,
+  victim: ReplicaPlace | undefined,
+): OperationEnd | undefined {
   if (facts.membership.witnesses.has(newcomer.replicaId)) return undefined;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   if (old?.role === "voter" && old.lost) return undefined;
@@ -175,8 +175,10 @@ function inTrouble(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPla
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
 
-function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined): End | undefined {
-  const { ctx, facts, operation } = running;
+function whyNotMove(
+  { facts, operation }: RunningOperation,
+  victim: ReplicaPlace | undefined,
+): OperationEnd | undefined {
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
@@ -187,10 +189,6 @@ function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined)
   if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
-  // The waits before a promotion begin again whenever the new replica falls behind, which it may keep doing.
-  const isPromoting = operation.steps[operation.step]?.kind === "promote";
-  if (isPromoting && ctx.held(`promoting.${operation.operationId}`, 2 * ctx.view.config.progressMs))
-    return { state: "failed", note: "the new replica does not stay live long enough to be promoted" };
   // A move has no time limit, and so must not keep a repair waiting. The repair takes over its copy.
   const unwell = facts.voters.find((m) => m.leaving && (m.unsound !== undefined || m.trouble !== undefined));
   if (unwell !== undefined)
@@ -198,7 +196,11 @@ function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined)
   return facts.voters.length === voters ? undefined : { state: "canceled", note: "the desired voter count changed" };
 }
 
-function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
+function whyNotWitness(
+  facts: ShardFacts,
+  newcomer: ReplicaPlace,
+  victim: ReplicaPlace | undefined,
+): OperationEnd | undefined {
   if (facts.membership.witnesses.has(newcomer.replicaId)) return undefined;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const others = facts.witnesses.filter((m) => m !== old).length;
@@ -207,7 +209,7 @@ function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: Replic
     : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
-function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): End | undefined {
+function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
   const host = ctx.view.db.hosts.get(newcomer.hostId);
   const member = memberOf(facts, newcomer);
@@ -223,15 +225,7 @@ function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): End |
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
   const bad = whyBadTarget(ctx, facts, operation);
-  return bad === undefined ? fellBehind(running, member) : { state: "failed", note: bad };
-}
-
-/** A new member that had caught up may lag again or be cut off, while its host goes on reporting. */
-function fellBehind({ ctx, operation }: RunningOperation, member: MemberFacts | undefined): End | undefined {
-  const caughtUp = operation.step > operation.steps.findIndex((s) => s.kind === "catchUp");
-  if (!caughtUp || member?.live !== false) return undefined;
-  if (!ctx.held(`behind.${operation.operationId}`, ctx.view.config.catchUpStallMs)) return undefined;
-  return { state: "canceled", note: `the new replica ${member.replicaId} is down or has not caught up` };
+  return bad === undefined ? member && checkStepTimeout(ctx, operation, member) : { state: "failed", note: bad };
 }
 
 /**
@@ -242,7 +236,7 @@ function whyEndAfterPromotion(
   running: RunningOperation,
   newcomer: ReplicaPlace,
   victim: ReplicaPlace | undefined,
-): End | undefined {
+): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   if (old === undefined) return undefined;
@@ -252,11 +246,14 @@ function whyEndAfterPromotion(
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
   const mayRecover = !added.lost && added.unsound === undefined && whyHostLost(ctx, newcomer) === undefined;
-  if ((operation.kind === "move" || old.leaving) && mayRecover) return fellBehind(running, added);
+  if ((operation.kind === "move" || old.leaving) && mayRecover) return checkStepTimeout(ctx, operation, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
-function whyNotRemove({ facts, operation }: RunningOperation, victim: ReplicaPlace | undefined): End | undefined {
+function whyNotRemove(
+  { facts, operation }: RunningOperation,
+  victim: ReplicaPlace | undefined,
+): OperationEnd | undefined {
   const member = victim === undefined ? undefined : memberOf(facts, victim);
   if (member === undefined || operation.step > 0) return undefined;
   const { spec, failure } = facts.shard;
@@ -318,9 +315,9 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
  * removed anyway.
  */
 function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId: ReplicaId): Outcome | undefined {
-  const { ctx, facts, operation, doing } = running;
+  const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
-  if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
+  if (!mayAwaitTransfer(ctx, facts, "beforeRemoval")) return undefined;
   const { actions } = handOver(ctx, facts, `replica ${replicaId} is being removed`);
   return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
 }
@@ -329,13 +326,13 @@ function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId
  * The leader sends the copy, and a new leader would begin it again. So before a large copy the leadership leaves a host
  * that is taken out of use or slow. After some time the copy begins anyway.
  */
-function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
+function handOverBeforeCopy({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
   const why = ctx.whySheds(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
   const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
   if (!hasSuccessor(ctx, facts, fits)) return undefined;
-  if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
+  if (!mayAwaitTransfer(ctx, facts, "beforeCopy")) return undefined;
   // `leaderMoves` transfers all leaderships of a host that is taken out of use.
   const actions = why === "slow" ? handOver(ctx, facts, `host ${from} is slow`, fits).actions : [];
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
@@ -347,13 +344,16 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation):
  */
 function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
   const term = facts.leader?.info.term ?? 0;
-  const key = `sender.${operation.operationId}`;
   const isSuspected =
     (facts.shard.failure?.count ?? 0) >= SENDER_FAILURES ||
     facts.members.some(({ unsound, condition }) => unsound === "behind" && condition !== "silent");
-  if (!isSuspected || ctx.lowest(key, term) < term) return undefined;
+  if (!isSuspected) return undefined;
+  const timers = ctx.memory.shard(operation.shardId);
+  // A later term means that the leader has changed already.
+  if ((timers.keep("firstSender") ?? term) !== term) return undefined;
+  timers.run("firstSender", term);
   const fits = (): boolean => true;
-  if (!hasSuccessor(ctx, facts, fits) || ctx.held(`${key}.waits`, ctx.view.config.retryMs * 4)) return undefined;
+  if (!hasSuccessor(ctx, facts, fits) || !mayAwaitTransfer(ctx, facts, "otherSender")) return undefined;
   const { actions } = handOver(ctx, facts, "members do not get their data from this leader", fits);
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
@@ -377,22 +377,13 @@ function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   return ask(running, target.hostId, replicaId, action);
 }
 
-/** Even the only possible copy begins again if nothing moves at all. bad-target.ts has the stricter limits. */
-function catchUp(running: RunningOperation, target: ReplicaPlace): Outcome {
-  const { ctx, facts, operation, doing } = running;
+function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaPlace): Outcome {
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
   const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
-  // A snapshot that is being sent is progress, too, although it only counts when it is complete.
-  const copiedBytes = copy?.sentBytes ?? 0;
-  const key = `catchUp.${operation.operationId}.${match}.${copiedBytes}`;
-  // A restore reports no progress. If it fails, its replica reports a fault.
   if (member?.restoring === true) return waiting(doing, { kind: "copyLoading" });
   if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
-  if (member !== undefined && ctx.held(key, ctx.view.config.catchUpStallMs)) {
-    return acting(finish(ctx, operation, "failed", `no progress beyond index ${match}`), doing);
-  }
   return waiting(doing, { kind: "copy", match, commit, copy });
 }
 
@@ -402,8 +393,7 @@ export function ask(running: RunningOperation, hostId: string, replicaId: number
   const requestId = stepRequestId(operation, replicaId);
   const result = ctx.view.refusals.get(requestId);
   const refused: Wait | undefined = result && { kind: "refused", result };
-  const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
-  if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
+  if (hasAttemptExpired(ctx, operation)) {
     const saidNo = refused === undefined ? "" : waitText(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
       return acting(finish(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`), doing);

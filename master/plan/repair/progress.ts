@@ -1,16 +1,20 @@
 /**
- * Measures a member that catches up by the furthest point that it has reached, so that a copy which begins again is no
- * progress.
+ * Keeps one progress record for each member that is not caught up, and judges it. Every rule that asks whether a member
+ * has stopped advancing reads this record: the step timeouts, the search for a better target, and the notes in `status`.
  *
- * Invariants: a new leader sends from the beginning, so it starts the measurement again. Loading is progress for as long
- * as a slow disk would need. A copy that waits for its sender, or is slow because of it, does not count against its
- * target.
+ * Invariants: a new leader sends from the beginning, so it restarts the measurement. Loading a snapshot counts as progress
+ * for as long as a slow disk would need. A copy that waits for its sender, or is slow because of the sender, does not
+ * count against its target.
  */
+
+import type { MemberProgress } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { followsClosely } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
+import { standsStill } from "../member-condition.js";
+import type { ProgressRecord } from "../memory.js";
 
 /** A copy is far slower than others at this factor. */
 const FAR = 10;
@@ -24,41 +28,106 @@ export interface Follower {
   readonly leader: LeaderClaim;
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;
-  /** It has its data, and does not serve yet. */
+  /** The member has its data, but does not serve yet. */
   readonly isLoading: boolean;
-  /** Part of the keys in the planner's memory. */
-  readonly key: string;
-  /** The step of its operation. */
-  readonly step: number;
+  /** The current step of the operation that adds the member; undefined for an established member. */
+  readonly step: number | undefined;
 }
 
-export type Setback =
-  | { readonly kind: "stands"; readonly forMs: number }
+export type ProgressProblem =
+  | { readonly kind: "stalled"; readonly forMs: number }
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
 
-/** Undefined while the member gets on well enough. Must be called in every pass. */
-export function setbackOf(ctx: PlanContext, follower: Follower): Setback | undefined {
-  const { shard, leader, replicaId, hostId, isLoading, step } = follower;
-  const { commit, term, load, progress } = leader.info;
-  const member = progress.find((one) => one.replicaId === replicaId);
-  // The position of such a member is reported only now and then.
-  const isClose = member !== undefined && followsClosely(leader.info, member);
-  if (isClose && member.silentMs <= ctx.view.config.memberSilentMs && !isLoading) return undefined;
-  const { match = 0, copy } = member ?? {};
-  const key = `${follower.key}.${term}`;
-  const sentBytes = -ctx.lowest(`sent.${key}`, -(copy?.sentBytes ?? 0));
-  const gap = ctx.lowest(`gap.${key}`, match === 0 ? Number.MAX_SAFE_INTEGER : commit - match);
-  if (sentBytes === 0 && isQueued(ctx, follower)) return undefined;
-  const sizeBytes = copy?.totalBytes || (load?.sizeBytes ?? 0);
-  const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
+/** Updates the member's record from its leader's report. A check of the shard that does not call this drops the record. */
+export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRecord {
+  const { shard, leader, replicaId, step = 0 } = follower;
+  const { nowMs } = ctx;
+  const { commit, term } = leader.info;
+  const reported = reportOf(follower);
+  const { match = 0, copy } = reported ?? {};
+  // While an operation is paused, its new member may not even have been started.
+  const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || standsStill(leader.info);
+  const isSuspended = follower.step !== undefined && isPaused;
+  const known = ctx.memory.lastProgress(shard.shardId, replicaId);
+  const last = known?.term === term && known.isSuspended === isSuspended ? known : undefined;
+  const isSameStep = last !== undefined && last.step === step;
+
+  const sentBytes = copy?.sentBytes ?? 0;
+  const gap = match === 0 ? Number.MAX_SAFE_INTEGER : commit - match;
+  const isMeasured = !keepsUp(ctx, follower, reported) && ctx.view.detector.failingAlike === undefined;
+  // A member that keeps up and later falls behind must not be compared with its best position of that earlier time.
+  const best = isMeasured && last?.isMeasured === true ? last : undefined;
+  const furthestBytes = Math.max(sentBytes, best?.furthestBytes ?? 0);
+  const smallestGap = Math.min(gap, best?.smallestGap ?? gap);
+  const isAtSamePosition = isSameStep && last.match === match && last.sentBytes === sentBytes;
+  const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
+  const isExcused = furthestBytes === 0 && isQueued(ctx, follower);
+  // Without a snapshot, the share of the log that has arrived stands for the share of the data.
+  const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
+  const doneBytes = copy === undefined ? loggedBytes : furthestBytes;
+  const record: ProgressRecord = {
+    term,
+    isSuspended,
+    step,
+    match,
+    sentBytes,
+    movedMs: isAtSamePosition && canMove(ctx, follower) ? last.movedMs : nowMs,
+    isMeasured,
+    furthestBytes,
+    smallestGap,
+    gainedMs: isAtSameBest ? last.gainedMs : nowMs,
+    excusedMs: isExcused ? nowMs : (last?.excusedMs ?? nowMs),
+    doneBytes,
+    firstBytesMs: doneBytes === 0 || isExcused ? undefined : (best?.firstBytesMs ?? nowMs),
+    notLiveSinceMs: last?.notLiveSinceMs ?? nowMs,
+  };
+  ctx.memory.setProgress(shard.shardId, replicaId, record);
+  return record;
+}
+
+function reportOf({ leader, replicaId }: Follower): MemberProgress | undefined {
+  return leader.info.progress.find((member) => member.replicaId === replicaId);
+}
+
+function sizeOf(follower: Follower): number {
+  return reportOf(follower)?.copy?.totalBytes || (follower.leader.info.load?.sizeBytes ?? 0);
+}
+
+function keepsUp(
+  ctx: PlanContext,
+  { leader, isLoading, step }: Follower,
+  reported: MemberProgress | undefined,
+): boolean {
+  if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
+  // Under heavy writes a healthy member is always many entries behind, but never for long.
+  if (step === undefined) return reported.behindMs === undefined;
+  // The position of a member that follows closely is reported only occasionally.
+  return followsClosely(leader.info, reported) && !isLoading;
+}
+
+/** False while an unchanged position has a known cause. A restore reports no progress; if it fails, it reports a fault. */
+function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
+  if (step !== undefined) return !isLoading && ctx.current.has(hostId);
+  return ctx.host(hostId)?.state === "Up" && !ctx.isFull(hostId);
+}
+
+/** Returns undefined while the member advances well enough. */
+export function checkProgress(
+  ctx: PlanContext,
+  follower: Follower,
+  record: ProgressRecord,
+): ProgressProblem | undefined {
+  const { shard, hostId, isLoading } = follower;
+  const { furthestBytes, doneBytes, gainedMs, excusedMs, firstBytesMs = ctx.nowMs } = record;
+  const sizeBytes = sizeOf(follower);
   const limitMs = ctx.view.config.progressMs;
-  const forMs = ctx.nowMs - ctx.since(`point.${key}.${step}.${sentBytes}.${gap}`);
-  // The time of a copy runs from its first bytes, which may be log entries.
-  const doneBytes = copy !== undefined ? sentBytes : sentBytes === 0 ? (sizeBytes * match) / Math.max(1, commit) : 0;
-  const elapsedMs = doneBytes === 0 ? 0 : ctx.nowMs - ctx.since(`began.${key}`);
-  // Bytes count as sent when they enter the buffers of the line. If the sender's own line is thin, every target seems to stand.
-  const patience = sentBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1;
-  if (forMs >= patience * limitMs + loadMs) return { kind: "stands", forMs };
+  const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
+  // Bytes count as sent when they enter the socket buffers. If the sender has little bandwidth, every target appears
+  // stalled, so each failure of the shard doubles the timeout.
+  const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
+  const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
+  if (forMs >= timeoutMs) return { kind: "stalled", forMs };
+  const elapsedMs = ctx.nowMs - firstBytesMs;
   if (isLoading || elapsedMs < limitMs) return undefined;
   const bytesPerSecond = (1_000 * doneBytes) / elapsedMs;
   const othersPerSecond = speedElsewhere(ctx, hostId);

@@ -5,7 +5,7 @@
  * wrong state.
  */
 
-import { handOver } from "../balance/leader-transfers.js";
+import { handOver, mayAwaitTransfer } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
 import type { ShardFacts } from "../shard-status.js";
@@ -31,7 +31,7 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
       continue;
     }
     const leads = leader?.info.replicaId === replicaId;
-    if (leads && !ctx.held(`diverged.${shard.shardId}.${replicaId}`, ctx.view.config.retryMs * 4)) {
+    if (leads && mayAwaitTransfer(ctx, facts, "diverged")) {
       const handing = handOver(ctx, facts, name);
       actions.push(...handing.actions);
       doing.push(...handing.doing);

@@ -170,8 +170,8 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
   if (hostIds.length > 0) return delayed({ kind: "crashesFollow", hostIds });
   const failure = facts.shard.failure;
   if (failure !== undefined) {
-    const key = `failure.${facts.shard.shardId}.${failure.count}`;
-    if (!ctx.held(key, retryDelayMs(ctx, failure.count))) {
+    const timers = ctx.memory.shard(facts.shard.shardId);
+    if (!timers.hasLasted("retryDelay", retryDelayMs(ctx, failure.count), failure.count)) {
       return delayed({ kind: "retryDelay", operationId: failure.operationId, reason: failure.reason });
     }
   }

@@ -59,7 +59,8 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
   // The voter runs and its host has no fault, so the leader's own line may be why the leader hears nothing of it.
   if (old.condition === "unconfirmed" && old.unsound === "behind") return false;
   const { memberSilentMs } = ctx.view.config;
-  if (!ctx.held(`unheard.${shard.shardId}.${old.replicaId}.${leader?.info.term}`, 2 * memberSilentMs)) return undefined;
+  const timers = ctx.memory.member(shard.shardId, old.replicaId);
+  if (!timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term)) return undefined;
   const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
   return progress !== undefined && progress.silentMs > memberSilentMs;
 }

@@ -12,7 +12,7 @@ import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 import { waitsText } from "../wait-text.js";
 import type { InitialMember, InitialState, Wait } from "../waits.js";
-import { advance, finish, requestTo, retryDelayMs, stepRequestId } from "./host-requests.js";
+import { advance, finish, hasAttemptExpired, requestTo, stepRequestId } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 
 type Readiness =
@@ -41,8 +41,7 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
     if (isHopeless(shard, members.length)) return waiting(doing, { kind: "initialMembers", members, isHopeless: true });
     return waiting(doing, ...waits);
   }
-  const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
-  if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
+  if (hasAttemptExpired(ctx, operation)) {
     const note = `not all are running yet (${waitsText(waits)}), trying again`;
     return acting(advance(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }), doing);
   }
@@ -95,7 +94,8 @@ function readiness(
   if (stored === undefined) return { ready: "waiting", state: { kind: "unlisted" } };
   if (stored.includes(place.replicaId)) return { ready: "waiting", state: { kind: "restarting" } };
   const match = leader?.info.progress.find((p) => p.replicaId === place.replicaId)?.match ?? 0;
-  if (match > 0 && ctx.held(`ran.${shard.shardId}.${place.replicaId}`, ctx.view.config.timing.suspectMs)) {
+  const timers = ctx.memory.member(shard.shardId, place.replicaId);
+  if (match > 0 && timers.hasLasted("absentAtCreation", ctx.view.config.timing.suspectMs)) {
     return { ready: "unable", state: { kind: "dataGone" } };
   }
   if (match > 0) return { ready: "waiting", state: { kind: "inContact" } };

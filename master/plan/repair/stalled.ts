@@ -59,11 +59,13 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
   // The reports still show a member as live whose restart has only just been requested.
-  const keyOf = (id: number): string => `stalled.${facts.shard.shardId}.${id}`;
+  const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
-  const other = facts.members.find((m) => m !== member && ctx.cooling(keyOf(m.replicaId), blindMs));
+  const other = facts.members.find(
+    (m) => m !== member && ctx.memory.isCooling(["restarted", shardId, m.replicaId], blindMs),
+  );
   if (other !== undefined) return { action: undefined, wait: { ...wait, state: { after: other.replicaId } } };
-  ctx.noteCool(keyOf(replicaId));
+  ctx.memory.startCooldown(["restarted", shardId, replicaId]);
   const text = `restarting replica ${replicaId} on ${hostId} instead`;
   const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "stalled" };
   return { action: repeated(request, { kind: "restart", replicaId }), wait: { ...wait, state: "requested" } };

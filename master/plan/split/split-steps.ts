@@ -76,7 +76,7 @@ export function continueSplit(
   if (
     operation === undefined ||
     outcome.waiting.length === 0 ||
-    !ctx.held(`handOver.${split.splitId}`, split.pauseMaxMs)
+    !ctx.memory.shard(split.shardId).hasLasted("splitEnding", split.pauseMaxMs, split.splitId)
   ) {
     return outcome;
   }
@@ -101,7 +101,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const isSealed = hasReported(ctx, shardId, splitId, "sealed");
   const outcome = isSealed || operation.step > 0 ? createChildren(running) : freeze(running);
   const limitMs = isSealed || operation.step > 0 ? pauseMaxMs : Math.ceil(pauseMaxMs * SEAL_SHARE);
-  const isLate = ctx.held(`split.${splitId}`, limitMs) && outcome.waiting.length > 0;
+  const isLate = ctx.memory.shard(shardId).hasLasted("splitPreparing", limitMs, splitId) && outcome.waiting.length > 0;
   const why =
     whyAbort(running, facts, outcome) ?? (isLate ? `waited ${limitMs} ms ${waitsText(outcome.waiting)}` : undefined);
   if (why === undefined) return outcome;
@@ -141,7 +141,9 @@ function createChildren(running: Running): Outcome {
   const leaderless = split.children.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   if (needed === undefined && leaderless === undefined) {
     const readersMs = split.pauseMaxMs * READERS_SHARE;
-    if (missing.length === 0 || ctx.held(`readers.${split.splitId}`, readersMs)) return publish(running);
+    const timers = ctx.memory.shard(split.shardId);
+    if (missing.length === 0 || timers.hasLasted("splitAwaitsReaders", readersMs, split.splitId))
+      return publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
   const awaits: SplitPreparation =

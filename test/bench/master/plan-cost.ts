@@ -5,7 +5,14 @@
  */
 import { applyBytes, encodeCommand, MasterState } from "../../../master/db/index.js";
 import { deriveTiming, FailureDetector, ObservationImage, registeredHosts } from "../../../master/detect/index.js";
-import { DirtyShards, derivePlanConfig, type Plan, type PlanMemory, planSliced } from "../../../master/plan/index.js";
+import {
+  DirtyShards,
+  derivePlanConfig,
+  NO_MEMORY,
+  type Plan,
+  type PlanMemory,
+  planSliced,
+} from "../../../master/plan/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
@@ -37,7 +44,7 @@ class Planner {
   readonly #hosts: readonly SimHost[];
   /** Last report of each host, without the rows of its replicas. */
   readonly #heads: NodeHostInfo[] = [];
-  #memory: PlanMemory = new Map();
+  #memory: PlanMemory = NO_MEMORY;
   #sequence = 0;
   #bereaved: Set<number> = new Set();
 

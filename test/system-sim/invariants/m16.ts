@@ -3,7 +3,9 @@
  * repair may take another one when the copies to the busy host have stood still for `downAfter`, or for a minute if that
  * is longer.
  */
+
 import { targetOf } from "../../../master/db/index.js";
+import { PlanContext } from "../../../master/plan/context.js";
 import type { Leading } from "../../../master/views/leading.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
@@ -36,7 +38,7 @@ export function m16({ system, fail }: Sight): Invariant {
       view.db.shards.get(shardId)?.failure?.hostId === hostId ||
       view.detector.hosts.get(hostId)?.isUnsteady === true ||
       view.db.history.some((past) => past.state === "failed" && targetOf(past, "join")?.hostId === hostId);
-    const isSick = [...view.memory.keys()].some((key) => key.startsWith(`sick.${hostId}`));
+    const isSick = new PlanContext(view, view.detector.effectiveMs, 0).isSick(hostId);
     return hasRoom && isUp && !hasFailed && !isSick && !view.image.replicasOf(shardId).some((r) => r.hostId === hostId);
   };
 

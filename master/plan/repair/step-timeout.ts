@@ -1,0 +1,38 @@
+/**
+ * The timeouts of the steps that wait for a new member. They apply even if no other host could take the replica;
+ * bad-target.ts has the stricter limits for the case that one could. Steps that send a request are limited by their
+ * number of attempts instead.
+ */
+import type { Operation } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import type { MemberFacts } from "../shard-status.js";
+
+export interface OperationEnd {
+  readonly state: "done" | "canceled" | "failed";
+  readonly note: string;
+}
+
+/** Returns how the operation ends if its current step has timed out. `newcomer` is the member that it adds. */
+export function checkStepTimeout(
+  ctx: PlanContext,
+  operation: Operation,
+  newcomer: MemberFacts,
+): OperationEnd | undefined {
+  const { catchUpStallMs, progressMs } = ctx.view.config;
+  const { operationId, shardId, kind, steps, step } = operation;
+  const { progress, replicaId, role } = newcomer;
+  const stepKind = steps[step]?.kind;
+  if (stepKind === "catchUp" && role !== "voter") {
+    if (progress === undefined || ctx.nowMs - progress.movedMs < catchUpStallMs) return undefined;
+    return { state: "failed", note: `no progress beyond index ${progress.match}` };
+  }
+  if (stepKind !== "promote" && stepKind !== "remove") return undefined;
+  // A member that had caught up may lag again or be cut off, while its host continues to report.
+  if (progress !== undefined && ctx.nowMs - progress.notLiveSinceMs >= catchUpStallMs)
+    return { state: "canceled", note: `the new replica ${replicaId} is down or has not caught up` };
+  // That timeout starts again whenever the member is live for a moment, so an optional move also has a total limit.
+  const isPromoting = kind === "move" && stepKind === "promote" && role !== "voter";
+  if (isPromoting && ctx.memory.shard(shardId).hasLasted("promoting", 2 * progressMs, operationId))
+    return { state: "failed", note: "the new replica does not stay live long enough to be promoted" };
+  return undefined;
+}
