@@ -172,3 +172,14 @@ test("a change that the checksums do not cover is sent until a master has replie
   maker.confirm();
   assert.deepEqual([sent({ refusal }), sent({}), sent({})], [[], [undefined], [undefined]]);
 });
+
+test("a member that stays silent is reported once per interval, and its return immediately", () => {
+  const maker = new DeltaMaker(INTERVAL_MS);
+  const report = (silentMs: number) => {
+    const progress = [{ replicaId: 9, match: 1, silentMs }];
+    return info(HOST, 1, { clusterInfo: [replica(60, 1, { isLeader: true, commit: 1, progress })] });
+  };
+  maker.whole(report(5_000));
+  const rows = [5_100, 5_500, 5_900, 6_000, 0].map((silentMs) => maker.next(report(silentMs))?.info.clusterInfo.length);
+  assert.deepEqual(rows, [0, 0, 1, 0, 1]);
+});

@@ -84,7 +84,7 @@ const GATHER_MS = 20;
 const REST = 4;
 /** Pause between the cycles of a first leader that waits for the end of its bootstrap guard. */
 const FOUNDING_MS = 100;
-const COMMITS_AT_ONCE = 64;
+const COMMITS_AT_ONCE = 256;
 
 export class LeaderLoop {
   readonly #options: LoopOptions;
@@ -392,7 +392,8 @@ export class LeaderLoop {
     const startMs = env.now();
     const look = this.#dirtyShards.look(view, image.takeChanged());
     const seed = env.random.int(0x7fffffff);
-    const plan = await slicer.run(planSliced({ ...view, look }, view.detector.effectiveMs, seed), "urgent");
+    const { waiting } = this.#dirtyShards;
+    const plan = await slicer.run(planSliced({ ...view, look, waiting }, view.detector.effectiveMs, seed), "urgent");
     this.#planMs = env.now() - startMs;
     this.#dirtyShards.settle(plan);
     return plan;

@@ -14,11 +14,10 @@ import { PassMemory } from "./memory.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
 import { Room } from "./placement/room.js";
 import { Copies } from "./repair/copies.js";
+import { copyWeight, LARGE_BYTES } from "./repair/copy-weight.js";
 import type { PlanView } from "./types.js";
 import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
 
-/** From this size on, copying a shard takes longer than the membership changes of its repair. */
-const LARGE_BYTES = 4 * 1024 * 1024;
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
 const BUSY_WAIT_MS_MIN = 60_000;
 
@@ -32,7 +31,7 @@ export class PlanContext {
   readonly memory: PassMemory;
   /** Number of replicas that this pass assigns to each host, in addition to the committed ones. */
   readonly #planned = new Map<HostId, number>();
-  /** Number of open operations that add a replica to each host. */
+  /** Total weight (copy-weight.ts) of the open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
   /** The sum of their ids, which changes whenever one of them begins or ends. */
   readonly #incomingIds = new Map<HostId, number>();
@@ -55,7 +54,9 @@ export class PlanContext {
   #retired: RetiredCounts | undefined;
   #leastTolerance: number | undefined;
   #restraints: readonly Restraint[] | undefined;
+  /** The number of repairs in flight, and their total weight. */
   repairsOpen = 0;
+  repairsWeight = 0;
   /** Hosts that should not lead as long as faster hosts can. */
   readonly slow: SlowHosts;
 
@@ -77,17 +78,17 @@ export class PlanContext {
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     if (this.#isParked(operation)) return;
     const joins = targetOf(operation, "join");
-    if (joins !== undefined) bump(this.#incoming, joins.hostId);
+    if (joins !== undefined) bump(this.#incoming, joins.hostId, copyWeight(this.view, operation.shardId));
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
-      this.repairsOpen += 1;
+      this.noteRepair(operation.shardId);
       // The next copy may begin while the members of this shard are still being changed.
       const isCopying = operation.step <= operation.steps.findIndex(({ kind }) => kind === "catchUp");
       if (joins !== undefined && isCopying) this.noteCopy(operation, joins.hostId);
       return;
     }
     const leaves = targetOf(operation, "remove");
-    if (leaves !== undefined && joins !== undefined) this.#noteMove(leaves.hostId, joins.hostId);
+    if (leaves !== undefined && joins !== undefined) this.#noteMove(leaves.hostId, joins.hostId, operation.shardId);
   }
 
   /**
@@ -309,9 +310,14 @@ export class PlanContext {
     bump(this.#planned, hostId);
   }
 
-  noteIncoming(hostId: HostId): void {
+  noteRepair(shardId: ShardId): void {
+    this.repairsOpen += 1;
+    this.repairsWeight += copyWeight(this.view, shardId);
+  }
+
+  noteIncoming(hostId: HostId, shardId: ShardId): void {
     this.notePlaced(hostId);
-    bump(this.#incoming, hostId);
+    bump(this.#incoming, hostId, copyWeight(this.view, shardId));
   }
 
   /** Reserves a request to the host. Returns false if the limit is reached. */
@@ -343,16 +349,17 @@ export class PlanContext {
   }
 
   /** Counts a move that this pass starts. */
-  noteNewMove(from: HostId, to: HostId): void {
-    this.noteIncoming(to);
-    this.#noteMove(from, to);
+  noteNewMove(from: HostId, to: HostId, shardId: ShardId): void {
+    this.noteIncoming(to, shardId);
+    this.#noteMove(from, to, shardId);
   }
 
-  #noteMove(from: HostId, to: HostId): void {
-    this.#moves += 1;
+  #noteMove(from: HostId, to: HostId, shardId: ShardId): void {
+    const weight = copyWeight(this.view, shardId);
+    this.#moves += weight;
     bump(this.#outgoing, from);
-    bump(this.#moving, from);
-    bump(this.#moving, to);
+    bump(this.#moving, from, weight);
+    bump(this.#moving, to, weight);
   }
 
   /**

@@ -3,7 +3,7 @@
  * changes: their record, a report about a replica, or a host that holds one. The live loop checks the changed shards,
  * those that were not settled in the last plan, and some of the others in rotation. A new leader checks all.
  *
- * Invariant: a shard is skipped only if plan() found it settled after the last change of anything it depends on.
+ * Invariant: a shard is skipped only if plan() found it settled or waiting after the last change of its inputs.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareInTable, type HostRecord, type MasterView } from "../db/index.js";
@@ -35,6 +35,8 @@ export class DirtyShards {
   readonly #open = new Set<ShardId>();
   readonly #sweep: number;
   #swept: ShardId = 0;
+  /** The value for PlanView.waiting. */
+  waiting: Plan["waiting"];
 
   /** `sweep`: number of shards per call that are checked in rotation. Tests use 0 to find changes that are missed. */
   constructor(sweep = SWEEP) {
@@ -44,6 +46,7 @@ export class DirtyShards {
   /** Must be called at the end of a leadership, so that the next one checks all shards. */
   clear(): void {
     this.#db = undefined;
+    this.waiting = undefined;
     this.#all = true;
     this.#hosts.clear();
     this.#open.clear();
@@ -69,9 +72,10 @@ export class DirtyShards {
   }
 
   /** Takes the result of the plan that was made for the shards returned by `look`. */
-  settle({ open }: Plan): void {
+  settle({ open, waiting }: Plan): void {
     if (open === undefined || this.#db === undefined) return;
     this.#open.clear();
+    this.waiting = waiting;
     this.#all = isMany(open.length, this.#db);
     if (!this.#all) for (const shardId of open) this.#open.add(shardId);
   }

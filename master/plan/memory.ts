@@ -3,7 +3,8 @@
  * that has something to remember. A new leading master starts without any record.
  *
  * A timer measures how long a condition has been true. It runs for as long as every check of its owner finds the
- * condition again. A cooldown records when something last happened, and expires by itself.
+ * condition again, so skipping a shard does not reset it.
+ * A cooldown records when something last happened, and expires by itself.
  *
  * Invariant: a pass never changes the memory that it was given, so views and forecasts can run the same rules.
  */
@@ -14,7 +15,13 @@ import type { ResourceName } from "./placement/resources.js";
 export type TransferPurpose = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "leadersUneven" | "loadUneven";
-type ClusterCooldown = "balanceRound" | "leadersMoved" | "leadersChecked" | "hotLeaderMoved" | "hotFollowerMoved";
+type ClusterCooldown =
+  | "balanceRound"
+  | "smallMoves"
+  | "leadersMoved"
+  | "leadersChecked"
+  | "hotLeaderMoved"
+  | "hotFollowerMoved";
 
 type HostTimer = "sameCopies" | "answersWithoutBus" | "aboveSlowLimit" | "slow" | "fastAgain" | `${ResourceName}Short`;
 type HostCooldown = "sick";
@@ -201,6 +208,24 @@ export class PassMemory {
     const shard = this.#shard(shardId);
     shard.requests ??= new Map();
     return getOrAdd(shard.requests, request, this.#last.shards.get(shardId)?.requests?.get(request) ?? this.#nowMs);
+  }
+
+  /** Keeps the whole record of a shard that this pass has skipped. Must be called after all rules have run. */
+  keepShard(shardId: ShardId): void {
+    const last = this.#last.shards.get(shardId);
+    const added = this.#shards.get(shardId);
+    if (last === undefined) return;
+    // Balancing and admin requests also evaluate shards that were skipped.
+    this.#shards.set(
+      shardId,
+      added === undefined
+        ? last
+        : {
+            timers: { ...last.timers, ...added.timers },
+            members: new Map([...(added.members ?? []), ...(last.members ?? [])]),
+            requests: added.requests ?? new Map(),
+          },
+    );
   }
 
   startCooldown(key: CooldownKey, lifetimeMs = this.#coolMs): void {

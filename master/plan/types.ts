@@ -62,8 +62,8 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
     progressMs: Math.max(PROGRESS_MS_MIN, 2 * timing.downMs),
     catchUpStallMs: Math.max(120_000, 2 * timing.downMs),
     requestTtlMs: Math.min(30_000, 2 * timing.downMs),
-    transfersMax: 64,
-    transfersPerHostMax: 8,
+    transfersMax: 256,
+    transfersPerHostMax: 64,
     movesMax: 16,
     movesPerHostMax: 4,
     calmMs: Math.min(300_000, 2 * timing.downMs),
@@ -94,6 +94,8 @@ export interface PlanView {
   readonly memory: PlanMemory;
   /** Shards to check (see dirty-shards.ts), in table order. Undefined: check all. */
   readonly look?: readonly ShardId[] | undefined;
+  /** `Plan.waiting` of the last plan. It must accompany `look`, which leaves these shards out. */
+  readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
    * If not empty, the reason why this master only observes and records, and sends no requests (see BootstrapGuard in
    * master/loop).
@@ -180,6 +182,21 @@ export interface ShardStatus {
   readonly lacks?: readonly ResourceName[];
 }
 
+/** Why a shard that needs an operation did not get it. */
+export interface QueuePlace {
+  readonly sinceMs: number;
+  /** The hosts that would take the replica if they were below their copy limit. Undefined: no host was looked for. */
+  readonly busyHosts: readonly HostId[] | undefined;
+}
+
+/** The result of the last check of a shard that only waits. */
+export interface WaitingShard {
+  readonly status: ShardStatus;
+  readonly checkedMs: number;
+  /** Undefined if the shard needs no operation. */
+  readonly place: QueuePlace | undefined;
+}
+
 /** Why an action is not taken. `shardId` 0: concerns the whole deployment. */
 export interface NotDone {
   readonly shardId: ShardId;
@@ -206,6 +223,8 @@ export interface Plan {
    * inputs changes. Undefined: this pass checked nothing.
    */
   readonly open: readonly ShardId[] | undefined;
+  /** Shards that only wait. They are not in `open`; shard-checks.ts decides when they are checked again. */
+  readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
    * Input of FailureDetector.onCoverage: the number of existing shards, and of those with a leader in a current report.
    */

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import type { ClusterInfo } from "../../shared/types/control.js";
+import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
 import { VirtualWorld } from "../../test/hosts/virtual-world.js";
-import { info } from "../../test/kit/detect/detect-fixtures.js";
+import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 import { MasterAgent } from "./agent.js";
 
@@ -19,7 +19,7 @@ interface Rig {
   readonly state: { answer: () => Promise<void>; handle: () => Promise<void>; handled: number; stopped: number };
 }
 
-function rig(): Rig {
+function rig(fields: Partial<NodeHostInfo> = {}): Rig {
   const world = new VirtualWorld(1);
   const reports: Rig["reports"] = [];
   const logged: string[] = [];
@@ -44,7 +44,7 @@ function rig(): Rig {
     },
   };
   const { env } = world.hostEnv(logger);
-  const report = async (sequence: number, stopping: boolean) => info("", sequence, { stopping });
+  const report = async (sequence: number, stopping: boolean) => info("", sequence, { ...fields, stopping });
   const pace = { client, url: "", env, reportIntervalMs: 1_000, info: report };
   return { world, agent: new MasterAgent(pace), pace, reports, logged, state };
 }
@@ -183,4 +183,16 @@ test("both ends of a copy report its end at once, and do not report more often b
       [0, 500],
     );
   }
+});
+
+test("a host with thousands of replicas pauses between the reports that a stream of requests causes", async () => {
+  const clusterInfo = Array.from({ length: 2_500 }, (_, at) => replica(at + 1, 1, { leaderId: 2 }));
+  const { world, agent, reports } = rig({ clusterInfo });
+  agent.start();
+  for (let request = 0; request < 25; request++) {
+    await world.run(10);
+    agent.poke();
+  }
+  await world.run(400);
+  assert.equal(reports.length, 4);
 });

@@ -27,6 +27,11 @@ export interface AgentOptions {
 const STARTING_MS = 200;
 /** Time between two looks at the copies that this host sends or receives, and how many of them it looks at. */
 const COPIES = { lookMs: 100, max: 16 };
+/**
+ * A report visits every replica. A host with many replicas therefore pauses between early reports, or a stream of requests
+ * would keep it busy with reporting. For example, it pauses for 120 ms with 3,000 replicas.
+ */
+const PAUSE = { fromReplicas: 250, msPerReplica: 0.04, maxMs: 500 };
 
 export class MasterAgent {
   readonly #options: AgentOptions;
@@ -41,6 +46,8 @@ export class MasterAgent {
   #pokedMs = Number.NEGATIVE_INFINITY;
   #soon: TimerHandle | undefined;
   #copies: TimerHandle | undefined;
+  #pause: TimerHandle | undefined;
+  #replicas = 0;
 
   constructor(options: AgentOptions) {
     this.#options = options;
@@ -69,6 +76,7 @@ export class MasterAgent {
   async stop(): Promise<void> {
     this.#stopping = true;
     this.#timer?.cancel();
+    this.#pause?.cancel();
     this.#soon?.cancel();
     this.#copies?.cancel();
     const timeoutMs = Math.min(1_000, this.#options.reportIntervalMs);
@@ -98,17 +106,24 @@ export class MasterAgent {
     this.#cycle()
       .catch((error: unknown) => env.logger.error({ error: errorText(error) }, "report cycle failed"))
       .finally(() => {
-        this.#reporting = false;
-        if (!this.#again) return;
-        this.#again = false;
-        this.#report();
+        const pauseMs = Math.min(PAUSE.msPerReplica * this.#replicas, PAUSE.maxMs, this.#options.reportIntervalMs / 4);
+        if (this.#stopping || this.#replicas < PAUSE.fromReplicas) this.#allowNextReport();
+        else this.#pause = env.timers.after(pauseMs, () => this.#allowNextReport());
       });
+  }
+
+  #allowNextReport(): void {
+    this.#reporting = false;
+    if (!this.#again) return;
+    this.#again = false;
+    this.#report();
   }
 
   async #cycle(): Promise<void> {
     const { client, url, env, reportIntervalMs } = this.#options;
     try {
       const info = await this.#info();
+      this.#replicas = info.clusterInfo.length;
       await client.sendNodeHostInfo(url, info, { timeoutMs: reportIntervalMs });
       this.#options.onAnswered?.();
       this.#followStart(info);

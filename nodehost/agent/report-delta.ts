@@ -3,13 +3,16 @@
  * the masters detect lost deltas.
  *
  * A row is skipped if only log positions have changed, its load is the same, and all members respond and are close
- * behind. So idle or healthy replicas cost nothing, and lagging or silent members are always reported. Each report also
- * contains all rows of one of the 64 buckets, so no position is older than 64 reports.
+ * behind. So idle or healthy replicas cost nothing, lagging members are always reported, and silent ones once per interval.
+ * Each report also contains all rows of one of the 64 buckets, so no position is older than 64 reports.
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { isSameBesideSums, isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
+
+/** A longer silence is reported after this part of a report interval. It is less than the time between two regular reports. */
+const SILENCE_STEP = 0.8;
 
 /** The last row of a shard that was sent, before it was shortened. */
 interface Sent {
@@ -103,7 +106,7 @@ export class DeltaMaker {
         sent.seenIn = this.#reports;
         if (!isSameBesideSums(was, row)) this.#unconfirmed.add(row.shardId);
         const isAsked = this.#asked.has(bucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
-        if (!isAsked && saysTheSame(was, row, this.#heardMs) && isSameLoad(was, row)) continue;
+        if (!isAsked && isSameLoad(was, row) && this.#hasNoNews(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
         this.#sums.remove(this.#shorten(was));
         sent.row = row;
@@ -116,6 +119,25 @@ export class DeltaMaker {
     const buckets = [...this.#asked];
     this.#asked.clear();
     return { info: this.#head(info, changed), gone, buckets, sums: this.#sums.toArray(), logSum: this.#logSum };
+  }
+
+  /**
+   * During a repair the host reports many times per second. The shards that still wait differ only in how long their dead
+   * member has been silent, and sending all of them each time would make the masters' work grow with the backlog.
+   */
+  #hasNoNews(was: ClusterInfo, row: ClusterInfo): boolean {
+    if (saysTheSame(was, row, this.#heardMs)) return true;
+    const isStillSilent = (at: number): boolean => {
+      const [before, now] = [was.progress[at], row.progress[at]];
+      if (before === undefined || now?.replicaId !== before.replicaId || now.match !== before.match) return false;
+      const addedMs = now.silentMs - before.silentMs;
+      return before.silentMs > this.#heardMs && addedMs >= 0 && addedMs < SILENCE_STEP * this.#heardMs;
+    };
+    const withoutSilent = (one: ClusterInfo): ClusterInfo => ({
+      ...one,
+      progress: one.progress.filter((_, at) => !isStillSilent(at)),
+    });
+    return saysTheSame(withoutSilent(was), withoutSilent(row), this.#heardMs);
   }
 
   #forgetUnseen(rows: Map<ShardId, Sent>, gone: LogInfo[]): void {

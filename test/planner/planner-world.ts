@@ -198,12 +198,16 @@ export class World extends WorldModel {
   #plan(): Plan {
     const master = this.master();
     const view = this.view();
-    const decided = plan(view, view.detector.effectiveMs, 7);
-    // The live loop checks only changed shards. It must reach the same plan.
     const look = master.dirtyShards.look(view, master.image.takeChanged());
-    const quick = plan({ ...view, look }, view.detector.effectiveMs, 7);
-    master.dirtyShards.settle(quick);
-    assert(textOf(quick) === textOf(decided), "a plan for some shards differs from one for all");
+    const { waiting } = master.dirtyShards;
+    const decided = plan({ ...view, look, waiting }, view.detector.effectiveMs, 7);
+    master.dirtyShards.settle(decided);
+    // The live loop checks only changed shards, and must reach the same plan as a check of all. Only in a long backlog
+    // may it notice a timeout up to one report interval later.
+    if (!waiting?.size) {
+      const full = plan(view, view.detector.effectiveMs, 7);
+      assert(textOf(decided) === textOf(full), "a plan for some shards differs from one for all");
+    }
     master.detector.onCoverage(decided.coverage.led, decided.coverage.shards);
     this.lastPlan = decided;
     master.memory = decided.memory;

@@ -15,6 +15,7 @@ import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
 import { DISK } from "../placement/resources.js";
+import { copyWeight, SMALL_COPIES_PER_SLOT } from "../repair/copy-weight.js";
 import { standIn } from "../repair/repair.js";
 import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
@@ -28,6 +29,8 @@ const PATROL_MAX = 4_000;
 /** Limits of a search for a move: hosts on each side (source and target), and shards per host. */
 const SIDES_MAX = 8;
 const TRIES_MAX = 64;
+/** Small shards move within a second or two, so the usual pause between rounds would leave the hosts idle. */
+const SMALL_MOVES_PAUSE_MS = 500;
 
 export interface Balance {
   readonly actions: readonly PlannedAction[];
@@ -47,7 +50,9 @@ export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
     return isWanted ? { actions: [], waits: [{ kind: "balancing", obstacle: why }] } : NOTHING;
   }
   // Reports change slowly, and checking all shards in every pass would cost too much.
-  if (ctx.memory.isCooling(["balanceRound"], Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs))) {
+  const usualMs = Math.max(1_000, 2 * ctx.view.config.timing.reportIntervalMs);
+  const pauseMs = ctx.memory.isCooling(["smallMoves"], usualMs) ? SMALL_MOVES_PAUSE_MS : usualMs;
+  if (ctx.memory.isCooling(["balanceRound"], pauseMs)) {
     keepUneven(ctx);
     return NOTHING;
   }
@@ -56,6 +61,7 @@ export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
   const actions: PlannedAction[] = [];
   yield* improve(ctx, recent, actions);
   yield* even({ ctx, hosts, recent, actions });
+  if (actions.some(({ shardId }) => copyWeight(ctx.view, shardId) < 1)) ctx.memory.startCooldown(["smallMoves"]);
   const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
   if (quick.length < 2) return { actions, waits: [] };
   const { actions: transfers, stuck } = yield* balanceLeaders(ctx, quick);
@@ -165,7 +171,7 @@ interface Evening {
 function* even({ ctx, hosts, recent, actions }: Evening): Sliced<void> {
   const tolerance = toleranceOf(ctx, hosts);
   const { movesMax } = ctx.view.config;
-  for (let n = 0; n < movesMax; n++) {
+  for (let n = 0; n < movesMax * SMALL_COPIES_PER_SLOT; n++) {
     yield;
     const byLoad = [...hosts].sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId) || order(a, b));
     const action = evenOnce({ ctx, tolerance, recent }, byLoad);
@@ -228,14 +234,15 @@ function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | un
 /** Finds a member that can move between the two hosts without a worse spread of its shard. Prefers followers. */
 function moveOne({ ctx, recent }: Step, from: HostRecord, to: HostRecord): PlannedAction | undefined {
   const replicas = [...ctx.view.image.replicasOn(from.hostId)];
-  const start = replicas.length === 0 ? 0 : ctx.seed % replicas.length;
+  // Each move of a round starts elsewhere, or the shards that cannot move would use up the tries of all later moves.
+  const start = replicas.length === 0 ? 0 : ctx.pick(0, replicas.length, ctx.load(to.hostId));
   let led: { readonly facts: ShardFacts; readonly victim: MemberFacts } | undefined;
   let tries = 0;
   const why = "fewer replicas there";
   for (let i = 0; i < replicas.length && tries < TRIES_MAX; i++) {
     const info = replicas[(start + i) % replicas.length];
     const shard = info === undefined || info.role === "witness" ? undefined : ctx.view.db.shards.get(info.shardId);
-    if (shard === undefined || retirementOf(ctx.view.db, shard.shardId)) continue;
+    if (shard === undefined || ctx.isChanging(shard.shardId) || retirementOf(ctx.view.db, shard.shardId)) continue;
     const moved = recent.get(shard.shardId);
     if (moved?.hot === true || moved?.from.has(to.hostId) === true) continue;
     tries += 1;

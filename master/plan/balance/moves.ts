@@ -65,7 +65,7 @@ interface Move {
 /** Opens the move, and counts it for the later decisions of this pass. */
 export function startMove(ctx: PlanContext, facts: ShardFacts, { victim, host, why }: Move): PlannedAction {
   const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
-  ctx.noteNewMove(victim.hostId, host.hostId);
+  ctx.noteNewMove(victim.hostId, host.hostId, command.shardId);
   ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });
   return commit(command.shardId, command, command.reason);
 }

@@ -43,8 +43,8 @@ export interface Unplaced {
   readonly waits: readonly Wait[];
   /** The same hosts may accept the replica later. */
   readonly temporary: boolean;
-  /** One of them is at its limit of copies. */
-  readonly busy?: boolean;
+  /** The hosts that the replica waits for because they are at their limit of copies. */
+  readonly busyHosts?: readonly HostId[];
   /** One of them would take the replica if it had more of these. */
   readonly lacks?: readonly ResourceName[];
 }
@@ -65,6 +65,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   const candidates: HostRecord[] = [];
   /** Hosts that will accept the replica soon. */
   const soon: HostRecord[] = [];
+  const busyHosts: HostId[] = [];
   for (const host of ctx.hosts) {
     const obstacle = whyNot(ctx, host, request);
     if (obstacle === undefined) {
@@ -72,6 +73,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
       continue;
     }
     if (endsSoon(obstacle)) soon.push(host);
+    if (obstacle.kind === "busy") busyHosts.push(host.hostId);
     const same = rejected.find((one) => one.obstacle.kind === obstacle.kind && one.obstacle.name === obstacle.name);
     if (same === undefined) rejected.push({ obstacle, hosts: 1 });
     else same.hosts += 1;
@@ -80,14 +82,14 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   if (best !== undefined) {
     const awaited = soon.find((host) => isWorthWaiting(ctx, request, host, best.host));
     if (awaited === undefined) return placeOn(best.host);
-    const busy = whyNot(ctx, awaited, request)?.kind === "busy";
-    return { waits: [{ kind: "betterHost", hostId: awaited.hostId }], temporary: true, busy };
+    const busy = busyHosts.filter((hostId) => hostId === awaited.hostId);
+    return { waits: [{ kind: "betterHost", hostId: awaited.hostId }], temporary: true, busyHosts: busy };
   }
   const obstacles = rejected.map(({ obstacle }) => obstacle);
   return {
     waits: [{ kind: "noHost", rejected }],
     temporary: obstacles.some(isPassing),
-    busy: obstacles.some(({ kind }) => kind === "busy"),
+    busyHosts,
     lacks: (["disk", "heap"] as const).filter((name) => obstacles.some((obstacle) => isNoRoom(obstacle, name))),
   };
 }
@@ -193,7 +195,11 @@ function isExpectedBack(
  * Copies to a host share its bandwidth, so more large ones at once would end no sooner. They would all end together,
  * and their restores would stall the host's clients.
  */
-function isBusy(ctx: PlanContext, hostId: HostId, { shardId, role }: PlacementRequest): boolean {
+export function isBusy(
+  ctx: PlanContext,
+  hostId: HostId,
+  { shardId, role }: Pick<PlacementRequest, "shardId" | "role">,
+): boolean {
   const { repairsPerHostMax } = ctx.view.db.limits;
   if (ctx.incoming(hostId) >= repairsPerHostMax) return true;
   return ctx.incomingLarge(hostId) >= repairsPerHostMax * LARGE_PART && role !== "witness" && ctx.isLarge(shardId);

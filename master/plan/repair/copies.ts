@@ -44,6 +44,8 @@ export class Copies {
    * each further failure.
    */
   readonly badTargets = new Map<HostId, string>();
+  /** For each host, the time since a copy to it last succeeded. */
+  readonly lastDoneMs = new Map<HostId, number>();
   readonly #byShard = new Map<ShardId, Copy[]>();
 
   constructor(view: PlanView, current: CurrentReports) {
@@ -59,6 +61,7 @@ export class Copies {
       this.#byShard.set(shardId, [...this.of(shardId), copy]);
       if (state === "open") this.#noteStream(current, copy);
       if (state === "done" && endedMs <= SAMPLE_AGE * downMs) this.#noteSample(view, copy);
+      if (state === "done") this.lastDoneMs.set(to, endedMs);
       if (state !== "failed") continue;
       const last = failures.get(to);
       // Copies that ran at the same time failed for one cause.

@@ -15,6 +15,7 @@ import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { standsStill } from "../member-condition.js";
 import type { ProgressRecord } from "../memory.js";
+import { copyWeight } from "./copy-weight.js";
 
 /** A copy is far slower than others at this factor. */
 const FAR = 10;
@@ -61,7 +62,9 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const smallestGap = Math.min(gap, best?.smallestGap ?? gap);
   const isAtSamePosition = isSameStep && last.match === match && last.sentBytes === sentBytes;
   const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
-  const isExcused = furthestBytes === 0 && isQueued(ctx, follower);
+  const awaitsTurn =
+    follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
+  const isExcused = furthestBytes === 0 && (awaitsTurn || isQueued(ctx, follower));
   // Without a snapshot, the share of the log that has arrived stands for the share of the data.
   const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
   const doneBytes = copy === undefined ? loggedBytes : furthestBytes;
@@ -71,7 +74,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
     step,
     match,
     sentBytes,
-    movedMs: isAtSamePosition && canMove(ctx, follower) ? last.movedMs : nowMs,
+    movedMs: isAtSamePosition && !awaitsTurn && canMove(ctx, follower) ? last.movedMs : nowMs,
     isMeasured,
     furthestBytes,
     smallestGap,
@@ -145,6 +148,12 @@ function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolea
   const others = ctx.copies.streams.filter(({ shardId }) => shardId !== shard.shardId);
   if (others.some(({ from, to }) => from === leader.hostId && to !== hostId)) return true;
   return others.some(({ to }) => to === hostId) && FAR * speedTo(ctx, hostId) >= speedElsewhere(ctx, hostId);
+}
+
+/** Hundreds of small copies queue for one host, and end too quickly to appear in reports. Their completions show progress. */
+function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
+  const sinceDoneMs = ctx.copies.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
+  return sinceDoneMs <= ctx.view.config.timing.suspectMs && copyWeight(ctx.view, shard.shardId) < 1;
 }
 
 /** True if the sender is known to be slow, or is as slow to two other hosts. */

@@ -105,7 +105,7 @@ class Planner {
     const seen = { db: this.#state.view(), detector: this.#detector.view(), image: this.#image };
     const view = { ...seen, ...fence, config: this.#config, memory: this.#memory, refusals: new Map(), wallClockMs };
     const look = this.#dirtyShards.look(view, this.#image.takeChanged());
-    const slices = planSliced({ ...view, look }, view.detector.effectiveMs, 1);
+    const slices = planSliced({ ...view, look, waiting: this.#dirtyShards.waiting }, view.detector.effectiveMs, 1);
     for (;;) {
       const slice = slices.next();
       const endMs = performance.now();

@@ -2,8 +2,10 @@
  * `npm run bench:repair`: measures how long a deployment of real processes needs after `kill -9` of a host until every
  * shard has all its replicas and their data again, and how clients are affected. See test/bench/README.md.
  */
+
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";
+import { BACKLOG_ROWS, measureBacklog } from "./backlog.js";
 import { type RestartFigures, restartAll } from "./restart.js";
 import { type Disturbance, killOne, type RepairFigures } from "./run.js";
 import { FULL_SIZE, measureOnce } from "./size.js";
@@ -16,6 +18,7 @@ interface Flags {
   readonly writes: number;
   readonly seconds: number;
   readonly repeat: number;
+  readonly backlog?: string;
   readonly restart: boolean;
   readonly quick: boolean;
   readonly json: boolean;
@@ -25,6 +28,7 @@ const FULL = { ...FULL_SIZE, repeat: 5 };
 const QUICK = { hosts: 4, shards: 8, megabytes: 1, downAfter: 3, writes: 100, seconds: 2, repeat: 1 };
 /** rttMs 50 × electionTicks 10, the defaults of a host. */
 const ELECTION_TIMEOUT_MS = 500;
+const BACKLOG_GOAL_SECONDS = 60;
 
 interface Goal<Figures> {
   readonly name: string;
@@ -79,6 +83,7 @@ const flags = read<Flags>(
       FULL.seconds,
     )
     .option("--repeat <n>", "deployments, one after the other; the medians count", positive, FULL.repeat)
+    .option("--backlog <rows>", `many small shards instead; some of ${[...BACKLOG_ROWS.keys()]}, with commas`)
     .option("--restart", "restart all hosts one by one instead of killing one", false)
     .option("--quick", "a small one, under a minute; no goal is judged", false)
     .option("--json", "the last line is one JSON object", false),
@@ -87,7 +92,27 @@ const flags = read<Flags>(
 
 const size = flags.quick ? { ...flags, ...QUICK } : flags;
 const { hosts, shards, megabytes, downAfter, writes, repeat } = size;
-await (flags.restart ? report(restartAll, RESTART_GOALS) : report(killOne, GOALS));
+if (flags.backlog !== undefined) await reportBacklog(flags.backlog.split(","));
+else await (flags.restart ? report(restartAll, RESTART_GOALS) : report(killOne, GOALS));
+
+async function reportBacklog(names: readonly string[]): Promise<void> {
+  const rows = names.map((name) => {
+    const row = BACKLOG_ROWS.get(name);
+    if (row === undefined) throw new Error(`--backlog has no row "${name}"; choose from ${[...BACKLOG_ROWS.keys()]}`);
+    return { name, ...row };
+  });
+  const runs: object[] = [];
+  for (const row of rows) {
+    const figures = await measureBacklog(row, writes, (text) => void process.stderr.write(`${text}\n`));
+    const { moved, seconds, acknowledged, failed, lost } = figures;
+    const goal = `goal ${BACKLOG_GOAL_SECONDS} s: ${seconds <= BACKLOG_GOAL_SECONDS ? "met" : "MISSED"}`;
+    const pace = `${moved} replicas in ${seconds.toFixed(1)} s (${(moved / seconds).toFixed(0)}/s), ${goal}`;
+    say(`${row.name.padEnd(8)} ${pace}; writes: ${acknowledged} acknowledged, ${failed} failed, ${lost} lost`);
+    if (lost > 0) process.exitCode = 1;
+    runs.push({ ...row, ...figures });
+  }
+  if (flags.json) say(JSON.stringify({ writes, runs }));
+}
 
 async function report<Figures>(disturb: Disturbance<Figures>, goals: readonly Goal<Figures>[]): Promise<void> {
   const runs: Figures[] = [];

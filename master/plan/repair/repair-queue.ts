@@ -1,0 +1,118 @@
+/** Opens the operations that shards need, most urgent first, within the copy limits. */
+import type { Sliced } from "../../../shared/sliced.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { Command } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { isBusy } from "../placement/placement.js";
+import type { ShardChecks } from "../shard-checks.js";
+import type { ShardPass } from "../shard-rules.js";
+import type { PlannedAction, PlanView, QueuePlace, ShardStatus } from "../types.js";
+import { finding, NO_WAITS } from "../waits.js";
+import type { Backlog } from "./backlog.js";
+import { commit } from "./host-requests.js";
+
+/** A shard that needs an operation. It has a `pass` if this cycle has checked it, and otherwise its earlier `place`. */
+export interface QueuedShard {
+  readonly shardId: ShardId;
+  readonly margin: number;
+  readonly sinceMs: number;
+  readonly pass: ShardPass | undefined;
+  readonly place: QueuePlace | undefined;
+}
+
+/** Smallest margin first, then the longest waiting time. */
+export function listQueue(ctx: PlanContext, checks: ShardChecks): QueuedShard[] {
+  const queue: QueuedShard[] = [];
+  for (const pass of checks.passes) {
+    if (pass.wantedOperation === undefined) continue;
+    const { shardId, margin } = pass.status;
+    queue.push({ shardId, margin, sinceMs: ctx.memory.shard(shardId).run("queued"), pass, place: undefined });
+  }
+  for (const [shardId, { status, place }] of checks.waiting) {
+    if (place !== undefined)
+      queue.push({ shardId, margin: status.margin, sinceMs: place.sinceMs, pass: undefined, place });
+  }
+  return queue.sort((a, b) => a.margin - b.margin || a.sinceMs - b.sinceMs || a.shardId - b.shardId);
+}
+
+export function repairsMaxOf({ db, detector }: PlanView): number {
+  return Math.max(1, Math.floor(db.limits.repairsMax * detector.repairFraction));
+}
+
+/** Counts the shards that a limit holds back in `backlog`. */
+export function* openQueued(
+  ctx: PlanContext,
+  checks: ShardChecks,
+  queue: readonly QueuedShard[],
+  backlog: Backlog,
+): Sliced<PlannedAction[]> {
+  const actions: PlannedAction[] = [];
+  for (const { shardId, pass, place } of queue) {
+    yield;
+    if (place !== undefined && staysQueued(ctx, shardId, place, backlog)) continue;
+    // An operation is only ever opened from facts of this cycle.
+    const checked = pass ?? checks.checkSkipped(shardId);
+    const action = checked && openWanted(ctx, checked, checks, backlog);
+    if (action !== undefined) actions.push(action);
+  }
+  return actions;
+}
+
+/** True if the obstacle that the shard's last check found is still there. */
+function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: QueuePlace, backlog: Backlog): boolean {
+  if (ctx.repairsWeight >= repairsMaxOf(ctx.view)) {
+    backlog.inAll += 1;
+    return true;
+  }
+  if (busyHosts === undefined || !busyHosts.every((hostId) => isBusy(ctx, hostId, { shardId, role: "voter" })))
+    return false;
+  if (busyHosts.length > 0) backlog.perHost += 1;
+  return true;
+}
+
+function openWanted(
+  ctx: PlanContext,
+  pass: ShardPass,
+  checks: ShardChecks,
+  backlog: Backlog,
+): PlannedAction | undefined {
+  const { wantedOperation, facts, status } = pass;
+  if (wantedOperation === undefined || facts === undefined) return undefined;
+  const { shardId } = status;
+  const { reason } = wantedOperation;
+  const max = repairsMaxOf(ctx.view);
+  const sinceMs = ctx.memory.shard(shardId).run("queued");
+  const setStatus = (change: Partial<ShardStatus>): void => {
+    checks.statuses.set(shardId, { ...status, ...change, waits: [...(change.waits ?? NO_WAITS), ...status.waits] });
+  };
+  if (ctx.repairsWeight >= max) {
+    backlog.inAll += 1;
+    setStatus({ waits: [finding("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }] });
+    checks.noteWaiting(pass, { sinceMs, busyHosts: undefined });
+    return undefined;
+  }
+  const built = wantedOperation.build();
+  if (!("steps" in built)) {
+    const { busyHosts = [] } = built;
+    if (busyHosts.length > 0) backlog.perHost += 1;
+    setStatus({
+      health: built.temporary ? status.health : "unplaceable",
+      waits: [finding("wanted", reason), ...built.waits],
+      ...(!built.temporary && { lacks: built.lacks ?? [] }),
+    });
+    if (built.instead === undefined) checks.noteWaiting(pass, { sinceMs, busyHosts });
+    return built.instead;
+  }
+  ctx.noteRepair(shardId);
+  ctx.noteSteps({ shardId, ...built });
+  const joins = built.steps.find((s) => s.kind === "join")?.targets[0];
+  if (joins !== undefined) {
+    ctx.noteIncoming(joins.hostId, shardId);
+    ctx.noteCopy({ shardId, kind: built.kind }, joins.hostId);
+  }
+  setStatus({ doing: `opening ${built.kind}: ${reason}` });
+  const { lineage, configChangeIndex: cci } = facts.membership;
+  const base = { operation: built.kind, shardId, reason, steps: built.steps };
+  const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
+  return commit(shardId, command, reason);
+}

@@ -1,0 +1,162 @@
+/**
+ * Runs the rules for the shards of one planning pass, and collects the results.
+ *
+ * After a host failure or a drain, thousands of shards only wait: for a copy limit, a timeout or a free host. Such a shard
+ * keeps its status and its timers, and is checked again when one of its inputs changes, when its turn in the repair queue
+ * comes, or after one report interval. So the cost of a pass follows the operations that can advance.
+ *
+ * Invariant: no action is planned from the result of an earlier pass.
+ */
+import type { Sliced } from "../../shared/sliced.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { type Membership, quorumSize } from "../../shared/types/membership.js";
+import { membersOfShard, type ShardRecord } from "../db/index.js";
+import type { PlanContext } from "./context.js";
+import { TombstoneCollector } from "./deleted-shards.js";
+import { isQuiet } from "./settled.js";
+import { passShard, type ShardPass } from "./shard-rules.js";
+import type { PlanView, QueuePlace, ShardStatus, WaitingShard } from "./types.js";
+import type { Wait } from "./waits.js";
+
+/** Up to this many waiting shards cost so little that every pass checks them, and their timeouts are not delayed. */
+const ALWAYS_CHECKED_MAX = 64;
+/** These limits apply to a single pass, so the next pass may already have capacity for the shard. */
+const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
+
+export class ShardChecks {
+  readonly tombstones: TombstoneCollector;
+  /** The checked shards that need an action. */
+  readonly passes: ShardPass[] = [];
+  readonly statuses = new Map<ShardId, ShardStatus>();
+  readonly waiting = new Map<ShardId, WaitingShard>();
+  /** The numbers of existing shards that are not healthy, and of those without a known leader. */
+  ailing = 0;
+  leaderless = 0;
+  readonly #ctx: PlanContext;
+  readonly #unsettled: ShardId[] = [];
+  readonly #skipped = new Set<ShardId>();
+
+  constructor(ctx: PlanContext) {
+    this.#ctx = ctx;
+    this.tombstones = new TombstoneCollector(ctx);
+  }
+
+  *checkAll(): Sliced<void> {
+    const { view, nowMs, mayPlan } = this.#ctx;
+    for (const shard of lookedAt(view)) {
+      yield;
+      this.#check(shard);
+    }
+    if (view.look === undefined || view.waiting === undefined || view.waiting.size === 0) return;
+    const checked = new Set(view.look);
+    for (const [shardId, last] of view.waiting) {
+      yield;
+      const shard = checked.has(shardId) ? undefined : view.db.shards.get(shardId);
+      if (shard === undefined) continue;
+      if (mayPlan && nowMs - last.checkedMs < view.config.timing.reportIntervalMs) this.#skip(shardId, last);
+      else this.#check(shard);
+    }
+  }
+
+  /** Checks a shard that `checkAll` has skipped. */
+  checkSkipped(shardId: ShardId): ShardPass | undefined {
+    if (this.statuses.get(shardId)?.health !== "healthy") this.ailing -= 1;
+    for (const byShard of [this.#skipped, this.waiting, this.statuses]) byShard.delete(shardId);
+    const shard = this.#ctx.view.db.shards.get(shardId);
+    return shard && this.#check(shard);
+  }
+
+  /** Lets later passes skip the shard, unless it has something to do besides waiting. */
+  noteWaiting(pass: ShardPass, place?: QueuePlace): void {
+    const { shardId, operationId } = pass.shard;
+    const status = this.statuses.get(shardId);
+    if (status === undefined || !this.#ctx.mayPlan || pass.facts?.leader === undefined) return;
+    if (operationId !== 0 || hasActions(pass) || status.waits.some(({ kind }) => PASS_LIMITS.has(kind))) return;
+    this.waiting.set(shardId, { status, place, checkedMs: this.#ctx.nowMs });
+  }
+
+  /** Keeps the timers of the skipped shards, and returns what the next pass must check and what it may skip. */
+  finish(): { readonly open: readonly ShardId[]; readonly waiting: ReadonlyMap<ShardId, WaitingShard> } {
+    for (const shardId of this.#skipped) this.#ctx.memory.keepShard(shardId);
+    const { waiting } = this;
+    if (waiting.size <= ALWAYS_CHECKED_MAX) return { open: [...this.#unsettled, ...this.#skipped], waiting: new Map() };
+    return { open: this.#unsettled.filter((shardId) => !waiting.has(shardId)), waiting };
+  }
+
+  #skip(shardId: ShardId, last: WaitingShard): void {
+    this.#skipped.add(shardId);
+    this.waiting.set(shardId, last);
+    this.statuses.set(shardId, last.status);
+    if (last.status.health !== "healthy") this.ailing += 1;
+  }
+
+  #check(shard: ShardRecord): ShardPass | undefined {
+    const ctx = this.#ctx;
+    const { shardId, tombstone } = shard;
+    if (isQuiet(ctx, shard)) return undefined;
+    this.tombstones.see(shard);
+    const pass = passShard(ctx, shard);
+    if (!tombstone && pass.status.health !== "healthy") this.ailing += 1;
+    // A shard that never had a leader does not mean that reports are missing.
+    const hadLeader = !tombstone && shard.confirmed !== undefined;
+    if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;
+    if (!isSettled(ctx, pass)) this.#unsettled.push(shardId);
+    if (isIdle(pass) && pass.confirm === undefined) return pass;
+    this.statuses.set(shardId, pass.status);
+    if (isWanting(pass)) this.passes.push(pass);
+    else this.noteWaiting(pass);
+    return pass;
+  }
+}
+
+/**
+ * False if no report of a leader can be missing: the shard's quorum needs one machine that is silent, or an operator has
+ * declared the hosts of all members lost.
+ */
+function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
+  if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;
+  return [...membersOfShard(shard)].some(([, hostId]) => {
+    const host = view.db.hosts.get(hostId);
+    return host === undefined || (!host.removed && host.acknowledgedAtMs === 0);
+  });
+}
+
+function needsSilentMachine({ db, detector, config }: PlanView, membership: Membership): boolean {
+  const voting = [...membership.voters.values(), ...membership.witnesses.values()];
+  const silent = voting.filter((hostId) => (detector.hosts.get(hostId)?.ageMs ?? 0) > config.timing.suspectMs);
+  if (voting.length - silent.length >= quorumSize(membership)) return false;
+  return new Set(silent.map((hostId) => db.hosts.get(hostId)?.labels["machine"] || hostId)).size === 1;
+}
+
+function* lookedAt({ look, db }: PlanView): Generator<ShardRecord> {
+  if (look === undefined) yield* db.shards.values();
+  for (const shardId of look ?? []) {
+    const shard = db.shards.get(shardId);
+    if (shard !== undefined) yield shard;
+  }
+}
+
+function isIdle({ status }: ShardPass): boolean {
+  const { health, doing, waits } = status;
+  return (health === "healthy" || health === "deleted") && doing === "" && waits.length === 0;
+}
+
+/**
+ * Nothing is done or waited for, and a new host would not change that. Deleted shards stay open until they are
+ * forgotten.
+ */
+function isSettled(ctx: PlanContext, pass: ShardPass): boolean {
+  if (!isIdle(pass) || pass.shard.tombstone || isWanting(pass)) return false;
+  return ctx.rules(pass.shard.spec).cover.length === 0;
+}
+
+function isWanting(pass: ShardPass): boolean {
+  return pass.wantedOperation !== undefined || hasActions(pass);
+}
+
+function hasActions({ confirm, creates, restarts, continues, leaderMoves, zombies }: ShardPass): boolean {
+  return (
+    confirm !== undefined ||
+    creates.length + restarts.length + continues.length + leaderMoves.length + zombies.length > 0
+  );
+}
