@@ -11,6 +11,7 @@
  * reports would look like failures, or in a large outage, when this master is probably the one that is cut off. `tick`
  * must be called at least twice per `loopLagMs`.
  */
+import { isConnecting } from "../../shared/types/report-rows.js";
 import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
@@ -394,12 +395,17 @@ export class FailureDetector {
 
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#missedByPeers(host));
-    return liveness === "down" && this.#isHeld(host) ? "disconnected" : liveness;
+    // Hosts that fail alike keep coming back. One that stays silent for `downMs` is dead, whatever it did before.
+    return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
+  }
+
+  #isZoneHeld({ registered }: TrackedHost): boolean {
+    return this.#zones.holds(registered?.zone ?? "", this.#clock.nowMs);
   }
 
   /** True if the host fails together with its zone or with many others, so that its replicas stay. */
-  #isHeld({ hostId, registered }: TrackedHost): boolean {
-    return this.#zones.holds(registered?.zone ?? "", this.#clock.nowMs) || this.#failingAlike.includes(hostId);
+  #isHeld(host: TrackedHost): boolean {
+    return this.#isZoneHeld(host) || this.#failingAlike.includes(host.hostId);
   }
 
   /** True if a leader on a live host does not hear from this one. */
@@ -444,9 +450,10 @@ export class FailureDetector {
     }
     for (const caller of hosts.values()) {
       const from = caller.hostId;
-      for (const { hostId: to, connected, failingMs, why } of caller.contacts) {
+      for (const contact of caller.contacts) {
+        const { hostId: to, connected, failingMs, why } = contact;
         const called = hosts.get(to);
-        if (called === undefined) continue;
+        if (called === undefined || isConnecting(contact)) continue;
         const failed = !connected && failingMs >= this.#timing.reachMs && this.#isSteady(caller, called);
         attempts.push({ from, to, connected, failed, why });
       }
@@ -528,7 +535,7 @@ export class FailureDetector {
       lastCrashMs,
     };
     // While its zone is held, the host is still expected back.
-    const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
+    const longSilent = host.longSilent && !this.#isZoneHeld(host);
     const unheard = !fresh && this.#isReporting(host);
     return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
   }

@@ -209,6 +209,11 @@ export class PlanContext {
     return (this.view.image.report(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
   }
 
+  /** True while the host reports that it gets more calls than it can serve. */
+  isOverloaded(hostId: HostId): boolean {
+    return this.current.of(hostId)?.load.overload !== undefined;
+  }
+
   /** The current loads of the hosts whose disk or heap is full. */
   get fullHosts(): ReadonlyMap<HostId, HostLoad> {
     if (this.#fullHosts === undefined) {

@@ -416,3 +416,36 @@ test("a replica that only its leader's report shows as stalled is replaced at th
     ["replace"],
   );
 });
+
+for (const symptom of ["applies slowly", "falls behind"] as const) {
+  test(`a follower that ${symptom} under overload is replaced only if that continues afterwards`, () => {
+    const world = ready(4, 1);
+    const shard = world.shards.get(1) ?? assert.fail();
+    const [id, hostId] = [...shard.membership.voters].find(([voter]) => voter !== shard.leader) ?? assert.fail();
+    const replica = world.hosts.get(hostId)?.replica(1, id) ?? assert.fail();
+    const { disk: load } = world.host(numberOf(shard.membership.voters.get(shard.leader) ?? ""));
+    Object.assign(load, { overload: { rejectedPerSecond: 100, busyPercent: 90, shardIds: [1] } });
+    const write = (): void => {
+      shard.commit += 2 * CONFIG.catchUpEntries;
+      for (const host of world.hosts.values()) for (const other of world.replicasOn(host)) other.match = shard.commit;
+      if (symptom === "applies slowly") replica.trouble = { kind: "slow", index: 1, lastIndex: 1, canRestart: false };
+      else Object.assign(replica, { match: shard.commit >> 1, behindMs: (replica.behindMs ?? 0) + STEP_MS });
+    };
+    runWith(world, [write], 4 * D);
+    assert.deepEqual(opened(world), []);
+    Object.assign(load, { overload: undefined });
+    assert.ok(runWith(world, [write], 3 * D, () => opened(world).length > 0) <= 3 * D);
+  });
+}
+
+test("a shard whose new hosts die before they have caught up gets no third one", () => {
+  const world = ready(8, 1);
+  world.kill(votersOf(world)[0] ?? 0);
+  const killTarget = (): void => {
+    const host = newcomer(world)?.host;
+    if (host !== undefined && world.host(host).up) world.kill(host);
+  };
+  runWith(world, [killTarget], 10 * D);
+  assert.equal([...world.hosts.values()].filter(({ up }) => !up).length, 3);
+  assert.ok(waitKinds(world).includes("crashesFollow"));
+});

@@ -33,7 +33,15 @@ type ShardCooldown = "leaderChosen";
 
 /** A copied directory can leave data of one replica on several hosts, and each has its own hold time. */
 type ZombieTimer = `zombieOn:${HostId}`;
-type MemberTimer = "absent" | "absentAtCreation" | "behind" | "troubled" | "unheard" | "nextLeader" | ZombieTimer;
+type MemberTimer =
+  | "absent"
+  | "absentAtCreation"
+  | "behind"
+  | "troubled"
+  | "overdue"
+  | "unheard"
+  | "nextLeader"
+  | ZombieTimer;
 type MemberCooldown = "restarted";
 
 /** The planner module has moved a shard's replica, or its leadership, away from a host. */

@@ -17,7 +17,7 @@ import type { PlanContext } from "./context.js";
 import { type MemberCondition, standsStill } from "./member-condition.js";
 import type { ProgressRecord } from "./memory.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
-import { checkProgress, type ProgressProblem, trackProgress } from "./repair/progress.js";
+import { checkProgress, isUnderOverload, type ProgressProblem, trackProgress } from "./repair/progress.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
@@ -247,7 +247,10 @@ function isOverdue({ ctx, leader }: Around, hostId: HostId, info: ClusterInfo, t
   // Only a leader's report may show that it is at fault, and each change of the members leaves a pass without one.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
+  // Under overload some replica is always the slowest, and copying the shard would only add to the load.
+  if (kind === "slow" && !timers.wasRunning("overdue") && isUnderOverload(ctx, hostId, leader)) return false;
   if (!timers.hasLasted("troubled", ctx.view.config.timing.downMs)) return false;
+  timers.run("overdue");
   ctx.noteSick(hostId);
   return true;
 }

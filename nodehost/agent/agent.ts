@@ -6,7 +6,7 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { followsClosely } from "../../shared/types/report-rows.js";
+import { followsClosely, isConnecting } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 
 export interface AgentOptions {
@@ -142,16 +142,16 @@ export class MasterAgent {
     this.#handle();
   }
 
-  /** The creation of a shard ends when the masters learn of its first leader, which no request of theirs announces. */
-  #followStart({ clusterInfo }: NodeHostInfo): void {
+  /**
+   * The masters wait for two results that none of their requests announces: the first leader of a new shard, and whether
+   * a new peer can be reached.
+   */
+  #followStart({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
-    if (this.#stopping || env.now() - this.#pokedMs > reportIntervalMs) return;
-    if (
-      !clusterInfo.some(
-        ({ fault, leaderId, pending, isLeader }) => fault === "" && (leaderId === 0 || (isLeader && pending)),
-      )
-    )
-      return;
+    const lacksLeader = ({ fault, leaderId, pending, isLeader }: ClusterInfo): boolean =>
+      fault === "" && (leaderId === 0 || (isLeader && pending));
+    const isElecting = env.now() - this.#pokedMs <= reportIntervalMs && clusterInfo.some(lacksLeader);
+    if (this.#stopping || !(isElecting || contacts.some(isConnecting))) return;
     this.#soon?.cancel();
     this.#soon = env.timers.after(STARTING_MS, () => this.#report());
   }

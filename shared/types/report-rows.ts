@@ -2,7 +2,7 @@
  * Decides whether two rows of reports differ in a way that matters for planning. Hosts omit other changes from deltas,
  * and masters check a shard again only if its rows differ in this way.
  */
-import type { ClusterInfo, MemberProgress } from "./control.js";
+import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
 /**
  * Up to this lag, in entries, a member follows closely. Masters accept a larger lag for a member that has caught up.
@@ -87,4 +87,12 @@ function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): bo
 
 export function followsClosely({ commit }: ClusterInfo, { match, behindMs }: MemberProgress): boolean {
   return match > 0 && match + CLOSE_ENTRIES >= commit && behindMs === undefined;
+}
+
+/** A connection that is not established after this time counts as failing, even without an error. */
+const CONNECT_MS = 1_000;
+
+/** True if the host has only just begun to connect to this peer, so that the contact is no evidence against either. */
+export function isConnecting({ connected, failingMs, why }: PeerContact): boolean {
+  return !connected && why === "" && failingMs < CONNECT_MS;
 }

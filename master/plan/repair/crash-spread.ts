@@ -32,13 +32,18 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
   return crashed.size > 1 ? [...crashed] : [];
 }
 
-/** True if the target began to crash, or died, during the copy or soon after it. A copy that never began is harmless. */
+/**
+ * True if the target entered a crash loop during the copy or soon after it, or died before its replica had caught up. A
+ * later death says nothing about the shard: preemptible machines die one after another. A copy that never began is harmless.
+ */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Copy): boolean {
   const host = ctx.host(to);
   const { downMs, reportIntervalMs } = ctx.view.config.timing;
   if (host === undefined || operation.step < operation.steps.findIndex(({ kind }) => kind === "join")) return false;
   const failedMs = [ctx.nowMs - (host.crashingSinceMs ?? Number.NEGATIVE_INFINITY)];
-  if (host.state === "Down") failedMs.push(host.ageMs);
+  const hasCaughtUp =
+    operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
+  if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
   // A failure is dated by the last report before it.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

@@ -64,7 +64,10 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
   const awaitsTurn =
     follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
-  const isExcused = furthestBytes === 0 && (awaitsTurn || isQueued(ctx, follower));
+  // A member that still stores entries under overload is slower than the clients, which is no fault.
+  const isOutpaced =
+    follower.step === undefined && match > (last?.match ?? 0) && isUnderOverload(ctx, follower.hostId, leader);
+  const isExcused = isOutpaced || (furthestBytes === 0 && (awaitsTurn || isQueued(ctx, follower)));
   // Without a snapshot, the share of the log that has arrived stands for the share of the data.
   const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
   const doneBytes = copy === undefined ? loggedBytes : furthestBytes;
@@ -86,6 +89,11 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   };
   ctx.memory.setProgress(shard.shardId, replicaId, record);
   return record;
+}
+
+/** True if the member's host or its leader's host is overloaded. */
+export function isUnderOverload(ctx: PlanContext, hostId: HostId, leader: LeaderClaim | undefined): boolean {
+  return ctx.isOverloaded(hostId) || (leader !== undefined && ctx.isOverloaded(leader.hostId));
 }
 
 function reportOf({ leader, replicaId }: Follower): MemberProgress | undefined {
