@@ -11,10 +11,11 @@
  * reports would look like failures, or in a large outage, when this master is probably the one that is cut off. `tick`
  * must be called at least twice per `loopLagMs`.
  */
-import { isConnecting } from "../../shared/types/report-rows.js";
+
 import type { ErrorCode } from "../../shared/errors.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
+import { isConnecting } from "../../shared/types/report-rows.js";
 import { EffectiveClock } from "./clock.js";
 import { judgeLapses, noteMissed } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
@@ -533,6 +534,8 @@ export class FailureDetector {
       isUnsteady,
       crashingSinceMs,
       lastCrashMs,
+      crashedMs: Number.isFinite(host.lapses.lastCrashMs) ? host.lapses.lastCrashMs : undefined,
+      returnedMs: host.returnedMs,
     };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#isZoneHeld(host);

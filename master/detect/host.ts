@@ -64,6 +64,8 @@ export class TrackedHost {
   machine = "";
   coolUntilMs = -1;
   restartedUntilMs = -1;
+  /** See HostView. */
+  returnedMs: number | undefined;
   /**
    * Until this time, another process or an old directory counts as reporting with this host's identity. `stranger`
    * holds the reason.
@@ -163,12 +165,17 @@ export class TrackedHost {
   hear(info: NodeHostInfo, nowMs: number, gaps: number): void {
     const timing = this.#timing;
     const returned = this.heard && nowMs - this.baseMs > timing.disconnectedMs;
-    if (returned) this.#flap(nowMs);
+    // A silence that the host has announced is no flapping.
+    if (returned && !this.stopping) this.#flap(nowMs);
     const restarted =
       this.dataSetId === info.dataSetId &&
       this.incarnation !== undefined &&
       info.incarnation.counter > this.incarnation.counter;
     this.#noteLapses(restarted, nowMs);
+    if (restarted) this.returnedMs = nowMs;
+    // After a cold start, or a restart of this master, only the uptime shows that the host has just restarted.
+    else if (this.incarnation === undefined && info.incarnation.counter > 1 && info.uptimeMs !== undefined)
+      this.returnedMs = nowMs - info.uptimeMs;
     if (restarted) this.restartedUntilMs = nowMs + timing.suspectMs;
     if (restarted || !this.heard || nowMs - this.baseMs > timing.suspectMs) this.steadySinceMs = nowMs;
     if (restarted) this.#isolation = "";
@@ -287,6 +294,7 @@ export class TrackedHost {
   setMaintenance(isOn: boolean, nowMs: number): void {
     if (isOn === this.inMaintenance) return;
     this.inMaintenance = isOn;
+    if (!isOn) this.returnedMs = nowMs;
     this.excuse(nowMs);
     this.lapses.forget(nowMs);
     this.expectedFromMs = nowMs;
@@ -295,7 +303,7 @@ export class TrackedHost {
 
   #flap(nowMs: number): void {
     const timing = this.#timing;
-    const wasDown = this.state === "Down" && !this.stopping;
+    const wasDown = this.state === "Down";
     if (wasDown) this.#countFailure(this.baseMs - Math.max(this.steadySinceMs, this.coolUntilMs), 1);
     if (wasDown && this.#penalty > 1) {
       this.#failFrom(nowMs);

@@ -65,6 +65,10 @@ export interface HostView {
   readonly crashingSinceMs?: number | undefined;
   /** Effective time at which it came back from the last crash of that series. */
   readonly lastCrashMs?: number | undefined;
+  /** Effective time at which it came back from its last crash, even a single one. */
+  readonly crashedMs?: number | undefined;
+  /** Effective time of its last restart, or of the end of its last maintenance. The first start does not count. */
+  readonly returnedMs?: number | undefined;
   /** Undefined while the host is fresh, and if it is not registered. */
   readonly inquiry?: Inquiry | undefined;
   readonly ageMs: number;

@@ -202,8 +202,8 @@ export class PlanContext {
   }
 
   /**
-   * True while the host's process is so new that its code is not optimised yet. It leads only if no other host can, and
-   * warms up as a follower.
+   * True while the host's process is so new that its code is not optimised yet. It is the last choice as the
+   * successor of a leader, but still gets its own share back after an orderly restart.
    */
   isCold(hostId: HostId): boolean {
     return (this.view.image.report(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
@@ -260,10 +260,22 @@ export class PlanContext {
     return this.#leastTolerance;
   }
 
+  /** Balancing leaves this choice alone for `coolMs`. */
+  noteLeaderChosen(shardId: ShardId, replicaId: ReplicaId): void {
+    this.memory.startCooldown(["leaderChosen", shardId]);
+    this.memory.startCooldown(["chosenToLead", shardId, replicaId]);
+  }
+
+  /** True if another leadership transfer is within the total limit, and within the limit of the host `from`. */
+  mayTransfer(from: HostId = ""): boolean {
+    const { transfersMax, transfersPerHostMax } = this.view.config;
+    return this.#transfersTaken < transfersMax && (this.#transfers.get(from) ?? 0) < transfersPerHostMax;
+  }
+
   /** Reserves a leadership transfer. Returns false if the limit is reached. */
   takeTransfer(from: HostId, to: HostId): boolean {
-    const { transfersMax, transfersPerHostMax } = this.view.config;
-    if (this.#transfersTaken >= transfersMax || !take(this.#transfers, from, transfersPerHostMax)) return false;
+    if (!this.mayTransfer(from)) return false;
+    bump(this.#transfers, from);
     this.#transfersTaken += 1;
     bump(this.#leadersGiven, to);
     return true;

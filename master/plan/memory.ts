@@ -18,6 +18,7 @@ type ClusterTimer = "calm" | "leadersUneven" | "loadUneven";
 type ClusterCooldown =
   | "balanceRound"
   | "smallMoves"
+  | "leaderReturn"
   | "leadersMoved"
   | "leadersChecked"
   | "hotLeaderMoved"
@@ -42,7 +43,7 @@ type MemberTimer =
   | "unheard"
   | "nextLeader"
   | ZombieTimer;
-type MemberCooldown = "restarted";
+type MemberCooldown = "restarted" | "chosenToLead";
 
 /** The planner module has moved a shard's replica, or its leadership, away from a host. */
 type DepartureCooldown = "replica" | "leader";
@@ -99,6 +100,7 @@ type CooldownKey =
   | readonly [ClusterCooldown]
   | readonly [HostCooldown, HostId, incarnation: number | undefined]
   | readonly [ShardCooldown, ShardId]
+  | readonly ["leaderOffered", ShardId, HostId, returnedMs: number | undefined]
   | readonly [MemberCooldown, ShardId, ReplicaId]
   | readonly [`${DepartureCooldown}Left`, ShardId, HostId];
 
@@ -114,6 +116,14 @@ export interface BrokenLink {
   readonly atMs: number;
 }
 
+/** A transfer that balance/leader-return.ts has requested, and that the reports do not fully show yet. */
+export interface LeaderOffer {
+  readonly shardId: ShardId;
+  readonly from: { readonly hostId: HostId; readonly replicaId: ReplicaId };
+  readonly to: LeaderOffer["from"];
+  readonly atMs: number;
+}
+
 /** Pass in what the last plan returned. All times are those of the effective clock. */
 export interface PlanMemory {
   readonly cluster: Readonly<Timers<ClusterTimer>>;
@@ -121,6 +131,7 @@ export interface PlanMemory {
   readonly shards: ReadonlyMap<ShardId, Readonly<ShardMemory>>;
   readonly cooldowns: ReadonlyMap<string, Cooldown>;
   readonly brokenLinks: ReadonlyMap<string, BrokenLink>;
+  readonly leaderOffers: readonly LeaderOffer[];
 }
 
 export const NO_MEMORY: PlanMemory = {
@@ -129,6 +140,7 @@ export const NO_MEMORY: PlanMemory = {
   shards: new Map(),
   cooldowns: new Map(),
   brokenLinks: new Map(),
+  leaderOffers: [],
 };
 
 /** The timers of one owner during a pass. */
@@ -173,6 +185,7 @@ export class OwnerTimers<Name extends string> {
 /** Reads the memory of the last pass, and builds the memory for the next one. */
 export class PassMemory {
   readonly cluster: OwnerTimers<ClusterTimer>;
+  readonly leaderOffers: LeaderOffer[] = [];
   readonly #last: PlanMemory;
   readonly #nowMs: number;
   readonly #coolMs: number;
@@ -258,6 +271,7 @@ export class PassMemory {
       cluster: this.#cluster,
       hosts: this.#hosts,
       shards: this.#shards,
+      leaderOffers: this.leaderOffers,
       cooldowns: merge(last.cooldowns, this.#cooldowns, ({ expiresMs }) => nowMs < expiresMs),
       brokenLinks: merge(last.brokenLinks, this.#brokenLinks, ({ atMs }) => nowMs - atMs < this.#coolMs),
     };

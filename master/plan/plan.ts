@@ -6,13 +6,16 @@
  * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
  * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
  * (replicas that are not members) → relieve hosts that are short of room → follow the operator's planner module →
- * balance. Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
+ * return leaders to restarted hosts → balance.
+ *
+ * Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
 import { atOnce, type Sliced } from "../../shared/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
 import { balance } from "./balance/balance.js";
+import { returnLeaders } from "./balance/leader-return.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { relieve } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
@@ -80,7 +83,9 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
-  const balanced = yield* balance(ctx, queue.length > 0 || ctx.repairsOpen > 0 || isSplitting(view, opened));
+  const isRepairing = queue.length > 0 || ctx.repairsOpen > 0;
+  const returning = yield* returnLeaders(ctx, isRepairing);
+  const balanced = yield* balance(ctx, isRepairing || isSplitting(view, opened));
   notDone.push(...balanced.waits.map(ofPlanner));
   const actions: PlannedAction[] = [
     ...news,
@@ -96,6 +101,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
     ...tombstones.actions(),
     ...relieving,
     ...followed,
+    ...returning,
     ...balanced.actions,
   ];
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);

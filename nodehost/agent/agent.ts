@@ -95,6 +95,11 @@ export class MasterAgent {
     this.#report();
   }
 
+  /** Called when a replica here becomes the leader. Until the masters know that, they cannot change its shard. */
+  onElected(): void {
+    if (this.#isStarted) this.#report();
+  }
+
   #report(): void {
     if (this.#stopping) return;
     if (this.#reporting) {

@@ -115,6 +115,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
         [expiry?.refusal, service && portWarning(service.address, guard)].filter((warning) => warning !== undefined);
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
+      void reportElections(host, reporter);
     }
     return { apiAddress, serveLocal: service?.serveLocal, startFailures, report: () => reporter.agent?.poke(), close };
   } catch (error) {
@@ -238,6 +239,13 @@ const KEEPS_DEFAULT =
 /** The agent, once it has sent its first report. */
 interface Reporter {
   agent: MasterAgent | undefined;
+}
+
+/** Ends when the host closes. */
+async function reportElections(host: HostCalls, reporter: Reporter): Promise<void> {
+  for await (const { replicaId, leaderId } of host.leaderUpdates()) {
+    if (leaderId === replicaId) reporter.agent?.onElected();
+  }
 }
 
 interface AgentContext {

@@ -41,6 +41,7 @@ export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): S
   // Pause after a round that found nothing to do, because each round must look up the leader of every shard.
   const restMs = MS_PER_SHARD * ctx.view.db.shards.size;
   if (
+    ctx.memory.leaderOffers.length > 0 ||
     ctx.memory.isCooling(["leadersMoved"], 4 * reportIntervalMs) ||
     ctx.memory.isCooling(["leadersChecked"], restMs)
   ) {

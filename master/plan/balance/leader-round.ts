@@ -33,7 +33,7 @@ export function isWanted(ctx: PlanContext, filters: readonly HostFilter[], hostI
 }
 
 /** True unless the shard's rule for leaders matches its host, but not the other one. */
-export function mayLead(ctx: PlanContext, { shard, hostId }: Led, to: HostId): boolean {
+export function mayLead(ctx: PlanContext, { shard, hostId }: Pick<Led, "shard" | "hostId">, to: HostId): boolean {
   const rule = shard.spec.placement.length === 0 ? undefined : ctx.rules(shard.spec).leader;
   return rule === undefined || isWanted(ctx, rule, to) || !isWanted(ctx, rule, hostId);
 }
@@ -41,10 +41,13 @@ export function mayLead(ctx: PlanContext, { shard, hostId }: Led, to: HostId): b
 export type Counts = ReadonlyMap<HostId, number>;
 
 /** Two hosts are uneven if they differ by more leaderships than this: 1 or 2, or 5 % of the mean. */
-export function toleranceOf({ ctx, counts }: { readonly ctx: PlanContext; readonly counts: Counts }): number {
+export function toleranceOf(
+  { ctx, counts }: { readonly ctx: PlanContext; readonly counts: Counts },
+  least = ctx.leastTolerance,
+): number {
   let sum = 0;
   for (const count of counts.values()) sum += count;
-  return Math.max(ctx.leastTolerance, Math.ceil((sum / counts.size) * 0.05));
+  return Math.max(least, Math.ceil((sum / counts.size) * 0.05));
 }
 
 export function countOf({ counts }: Round, hostId: HostId): number {
@@ -52,27 +55,42 @@ export function countOf({ counts }: Round, hostId: HostId): number {
 }
 
 /**
- * Facts of a shard whose leader can transfer the leadership, without an open operation and without a recent transfer.
+ * Facts of a shard whose leader can transfer the leadership, and that has no open operation.
  * A member that was away may get a snapshot without an operation, and a new term would discard what it has received.
  */
-export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+export function transferable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
-  if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
   if (facts.leader === undefined || isLeaderStill(facts)) return undefined;
   return facts.leader.info.progress.some(({ copy }) => copy !== undefined) ? undefined : facts;
 }
 
+/** Like `transferable`, but not for a shard whose leader was chosen recently. */
+export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+  return ctx.memory.isCooling(["leaderChosen", shard.shardId]) ? undefined : transferable(ctx, shard);
+}
+
 export type Candidate = ShardFacts["voters"][number];
+
+export function canLead({ live, trouble, unchecked }: Candidate): boolean {
+  return live && trouble === undefined && unchecked !== true;
+}
 
 export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
   return facts.voters.filter((m) => {
-    if (ctx.isCold(m.hostId) || m.trouble !== undefined || m.unchecked === true) return false;
-    return m.live && m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
+    if (ctx.isCold(m.hostId) || !canLead(m)) return false;
+    return m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
   });
 }
 
+/** Transfers the leadership, and keeps balancing from moving it again soon. */
 export function give(round: Round, facts: ShardFacts, to: Candidate, why: string): boolean {
+  const isRequested = requestTransfer(round, facts, to, why);
+  if (isRequested) round.ctx.noteLeaderChosen(facts.shard.shardId, to.replicaId);
+  return isRequested;
+}
+
+export function requestTransfer(round: Round, facts: ShardFacts, to: Candidate, why: string): boolean {
   const { ctx, counts, actions, done } = round;
   const from = facts.leader?.hostId ?? "";
   if (!ctx.takeTransfer(from, to.hostId)) return false;
@@ -85,6 +103,5 @@ export function give(round: Round, facts: ShardFacts, to: Candidate, why: string
   done.add(shard.shardId);
   counts.set(from, (counts.get(from) ?? 1) - 1);
   counts.set(to.hostId, (counts.get(to.hostId) ?? 0) + 1);
-  ctx.memory.startCooldown(["leaderChosen", shard.shardId]);
   return true;
 }

@@ -94,7 +94,7 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     const facts = ledShard(ctx, shardId);
     const target = facts?.voters.find((m) => m.replicaId === replicaId);
     if (facts === undefined || target === undefined) continue;
-    ctx.memory.startCooldown(["leaderChosen", shardId]);
+    ctx.noteLeaderChosen(shardId, replicaId);
     const { hostId, info } = facts.leader;
     if (info.replicaId === replicaId) continue;
     const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
