@@ -173,13 +173,15 @@ test("a change that the checksums do not cover is sent until a master has replie
   assert.deepEqual([sent({ refusal }), sent({}), sent({})], [[], [undefined], [undefined]]);
 });
 
-test("a member that stays silent is reported once per interval, and its return immediately", () => {
+test("a member that stays silent is reported less and less often, and its return immediately", () => {
   const maker = new DeltaMaker(INTERVAL_MS);
   const report = (silentMs: number) => {
     const progress = [{ replicaId: 9, match: 1, silentMs }];
     return info(HOST, 1, { clusterInfo: [replica(60, 1, { isLeader: true, commit: 1, progress })] });
   };
-  maker.whole(report(5_000));
-  const rows = [5_100, 5_500, 5_900, 6_000, 0].map((silentMs) => maker.next(report(silentMs))?.info.clusterInfo.length);
-  assert.deepEqual(rows, [0, 0, 1, 0, 1]);
+  maker.whole(report(2_000));
+  const rows = [2_100, 2_900, 3_000, 20_000, 24_000, 25_000, 0].map(
+    (silentMs) => maker.next(report(silentMs))?.info.clusterInfo.length,
+  );
+  assert.deepEqual(rows, [0, 1, 0, 1, 0, 1, 1]);
 });

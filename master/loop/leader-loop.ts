@@ -82,6 +82,8 @@ const GATHER_MS = 20;
  * the plan if that was longer. A leader of very many shards needs the pauses to read reports.
  */
 const REST = 4;
+/** The same after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses set its pace. */
+const REST_WHILE_ADVANCING = 1;
 /** Pause between the cycles of a first leader that waits for the end of its bootstrap guard. */
 const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 256;
@@ -111,6 +113,7 @@ export class LeaderLoop {
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
   #planner: PlannerAnswer | undefined;
   #planMs = 0;
+  #isAdvancing = false;
   /** The next plan starts after `GATHER_MS`, because the last one committed commands. Never twice in a row. */
   #goesOn = false;
 
@@ -182,7 +185,8 @@ export class LeaderLoop {
     if (this.#goesOn) return GATHER_MS;
     if (this.#isFounding()) return FOUNDING_MS;
     const mostMs = Math.max(this.#options.cycleMs, this.#planMs);
-    return Math.min(mostMs, Math.max(GATHER_MS, REST * this.#planMs));
+    const factor = this.#isAdvancing ? REST_WHILE_ADVANCING : REST;
+    return Math.min(mostMs, Math.max(GATHER_MS, factor * this.#planMs));
   }
 
   #isFounding(): boolean {
@@ -250,6 +254,7 @@ export class LeaderLoop {
     if (this.fence === undefined || (stoodStill && env.now() - startMs > config.memberSilentMs)) return;
     this.#plan = plan;
     this.#memory = plan.memory;
+    this.#isAdvancing = view.db.operations.size > 0 && plan.actions.length > 0;
     onStep("planned");
     dispatcher.set(plan.actions);
     onStep("dispatched");

@@ -3,7 +3,7 @@
  *
  * After a host failure or a drain, thousands of shards only wait: for a copy limit, a timeout or a free host. Such a shard
  * keeps its status and its timers, and is checked again when one of its inputs changes, when its turn in the repair queue
- * comes, or after one report interval. So the cost of a pass follows the operations that can advance.
+ * comes, and otherwise in rotation. So the cost of a pass follows the operations that can advance.
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
@@ -20,6 +20,8 @@ import type { Wait } from "./waits.js";
 
 /** Up to this many waiting shards cost so little that every pass checks them, and their timeouts are not delayed. */
 const ALWAYS_CHECKED_MAX = 64;
+/** Per pass. Without this limit, a slow pass would make all waiting shards due, and so make the next pass slow too. */
+const RECHECKS_MAX = 128;
 /** These limits apply to a single pass, so the next pass may already have capacity for the shard. */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
@@ -49,12 +51,15 @@ export class ShardChecks {
     }
     if (view.look === undefined || view.waiting === undefined || view.waiting.size === 0) return;
     const checked = new Set(view.look);
-    for (const [shardId, last] of view.waiting) {
+    const unchanged = [...view.waiting].filter(([shardId]) => !checked.has(shardId));
+    unchanged.sort(([, a], [, b]) => a.checkedMs - b.checkedMs);
+    for (const [at, [shardId, last]] of unchanged.entries()) {
       yield;
-      const shard = checked.has(shardId) ? undefined : view.db.shards.get(shardId);
+      const shard = view.db.shards.get(shardId);
       if (shard === undefined) continue;
-      if (mayPlan && nowMs - last.checkedMs < view.config.timing.reportIntervalMs) this.#skip(shardId, last);
-      else this.#check(shard);
+      const isDue = at < RECHECKS_MAX && nowMs - last.checkedMs >= view.config.timing.reportIntervalMs;
+      if (isDue || !mayPlan) this.#check(shard);
+      else this.#skip(shardId, last);
     }
   }
 

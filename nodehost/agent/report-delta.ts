@@ -3,7 +3,7 @@
  * the masters detect lost deltas.
  *
  * A row is skipped if only log positions have changed, its load is the same, and all members respond and are close
- * behind. So idle or healthy replicas cost nothing, lagging members are always reported, and silent ones once per interval.
+ * behind. So idle or healthy replicas cost nothing, lagging members are always reported, and silent ones periodically.
  * Each report also contains all rows of one of the 64 buckets, so no position is older than 64 reports.
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
@@ -11,8 +11,11 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { isSameBesideSums, isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
 
-/** A longer silence is reported after this part of a report interval. It is less than the time between two regular reports. */
-const SILENCE_STEP = 0.8;
+/**
+ * A growing silence is reported after `intervals` report intervals, which is less than the time between two regular reports.
+ * From `longIntervals` on, the masters no longer count the member as live, and a growth by `longShare` is precise enough.
+ */
+const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 
 /** The last row of a shard that was sent, before it was shortened. */
 interface Sent {
@@ -130,8 +133,12 @@ export class DeltaMaker {
     const isStillSilent = (at: number): boolean => {
       const [before, now] = [was.progress[at], row.progress[at]];
       if (before === undefined || now?.replicaId !== before.replicaId || now.match !== before.match) return false;
+      // A member that receives a snapshot may be silent, and the bytes sent are its only sign of progress.
+      if (now.copy?.sentBytes !== before.copy?.sentBytes) return false;
       const addedMs = now.silentMs - before.silentMs;
-      return before.silentMs > this.#heardMs && addedMs >= 0 && addedMs < SILENCE_STEP * this.#heardMs;
+      const isLong = before.silentMs >= SILENCE_STEP.longIntervals * this.#heardMs;
+      const stepMs = isLong ? SILENCE_STEP.longShare * before.silentMs : SILENCE_STEP.intervals * this.#heardMs;
+      return before.silentMs > this.#heardMs && addedMs >= 0 && addedMs < stepMs;
     };
     const withoutSilent = (one: ClusterInfo): ClusterInfo => ({
       ...one,

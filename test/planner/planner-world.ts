@@ -203,7 +203,7 @@ export class World extends WorldModel {
     const decided = plan({ ...view, look, waiting }, view.detector.effectiveMs, 7);
     master.dirtyShards.settle(decided);
     // The live loop checks only changed shards, and must reach the same plan as a check of all. Only in a long backlog
-    // may it notice a timeout up to one report interval later.
+    // may it notice a timeout a few passes later.
     if (!waiting?.size) {
       const full = plan(view, view.detector.effectiveMs, 7);
       assert(textOf(decided) === textOf(full), "a plan for some shards differs from one for all");

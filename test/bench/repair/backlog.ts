@@ -44,7 +44,7 @@ interface Store {
 }
 
 const DOWN_AFTER_MS = 15_000;
-const CREATED_AT_ONCE = 1_000;
+const CREATED_PER_REQUEST = 100;
 const READS_AT_ONCE = 256;
 const PATIENT = { timeoutMs: 60_000 };
 /** An even share is three quarters of the shards. Balancing stops within its tolerance of that. */
@@ -94,7 +94,7 @@ async function moveReplicas(
   const startMs = performance.now();
   note("replicas are moving");
   const wanted = cause === "newHost" ? FILLED_SHARE * shards : shards;
-  await until("all replicas", async () => (await received()) >= wanted && (await isHealthy(cluster)));
+  await until("all replicas", async () => (await isHealthy(cluster)) && (await received()) >= wanted);
   return { seconds: (performance.now() - startMs) / 1_000, moved: await received() };
 }
 
@@ -123,12 +123,11 @@ async function underWrites(store: Store, perSecond: number, work: () => Promise<
 }
 
 async function createKv({ control, hosts }: LocalCluster, shards: number): Promise<Store> {
-  const shardIds: number[] = [];
-  while (shardIds.length < shards) {
-    const count = Math.min(CREATED_AT_ONCE, shards - shardIds.length);
-    const request = { key: `backlog-${shardIds.length}`, app: "kv", voters: 3, ...PATIENT };
-    shardIds.push(...(await until("new shards", () => control.createShards(count, request))));
-  }
+  const batches = Array.from({ length: shards / CREATED_PER_REQUEST }, (_, batch) => {
+    const request = { key: `backlog-${batch}`, app: "kv", voters: 3, ...PATIENT };
+    return until("new shards", () => control.createShards(CREATED_PER_REQUEST, request));
+  });
+  const shardIds = (await Promise.all(batches)).flat();
   const registry = await ShardRegistry.open(hosts.map(({ apiAddress }) => apiAddress));
   const client = new ShardClient(registry);
   const shardOf = (n: number): KvClient => new KvClient(client, shardIds[n % shards] ?? 0);
