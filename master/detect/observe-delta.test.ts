@@ -175,9 +175,11 @@ test("a change that the checksums do not cover is sent until a master has replie
 
 test("a member that stays silent is reported less and less often, and its return immediately", () => {
   const maker = new DeltaMaker(INTERVAL_MS);
+  // Reports also repeat the buckets in rotation, and reach the bucket of this shard only later.
+  const shardId = [1, 2, 3, 4].find((id) => bucketOf(id) > 8) ?? assert.fail();
   const report = (silentMs: number) => {
     const progress = [{ replicaId: 9, match: 1, silentMs }];
-    return info(HOST, 1, { clusterInfo: [replica(60, 1, { isLeader: true, commit: 1, progress })] });
+    return info(HOST, 1, { clusterInfo: [replica(shardId, 1, { isLeader: true, commit: 1, progress })] });
   };
   maker.whole(report(2_000));
   const rows = [2_100, 2_900, 3_000, 20_000, 24_000, 25_000, 0].map(

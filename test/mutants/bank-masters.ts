@@ -403,4 +403,20 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "one dead host keeps a large outage open (V11)",
     tests: ["master/plan/lasting.integration.test.ts"],
   },
+  {
+    id: "overload-replaces-follower",
+    file: "master/plan/context.ts",
+    find: "?.load.overload !== undefined;",
+    replace: "?.load.overload?.busyPercent === -1;",
+    invariant: "a follower is replaced because it is slow under overload (M18)",
+    tests: ["test/system-sim/overload-repair.test.ts"],
+  },
+  {
+    id: "leaders-do-not-return",
+    file: "master/plan/balance/leader-return.ts",
+    find: "const RETURN_MS = 300_000;",
+    replace: "const RETURN_MS = 0;",
+    invariant: "a host leads nothing for minutes after an orderly restart (M19)",
+    tests: ["test/system-sim/leader-return.test.ts"],
+  },
 ];

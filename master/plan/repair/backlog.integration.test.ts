@@ -64,7 +64,8 @@ test("queued shards are skipped, but stay in the status, keep their place, and t
     const ended = actions.filter((action) => action.kind === "commit" && action.command.kind === "finishOperation");
     assert.equal(world.state.operations.size + ended.length, DEFAULT_LIMITS.repairsPerHostMax);
   }
-  assert.ok(skipped >= 80, `${skipped} shards were skipped`);
+  // A report interval has two steps here, so half of the 92 queued shards may be due in each.
+  assert.ok(skipped >= 46, `${skipped} shards were skipped`);
 });
 
 test("the timers of skipped shards keep running", () => {

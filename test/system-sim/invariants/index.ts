@@ -17,10 +17,13 @@ import { m14 } from "./m14.js";
 import { m15 } from "./m15.js";
 import { m16 } from "./m16.js";
 import { m17 } from "./m17.js";
+import { m18 } from "./m18.js";
 import { m19 } from "./m19.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  return [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m19].map((make) => make(sight));
+  return [m1, m2, m3, m4, m5, m6, m7, m8, m9, m10, m11, m12, m13, m14, m15, m16, m17, m18, m19].map((make) =>
+    make(sight),
+  );
 }
