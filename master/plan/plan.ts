@@ -69,7 +69,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
   if (replicaIds(view).length === 0) {
     opened.push(...(yield* openQueued(ctx, checks, queue, backlog)));
-    notDone.push(...backlogWaits(view, backlog, ctx.repairsOpen, repairsMaxOf(view)).map(ofPlanner));
+    notDone.push(...backlogWaits(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
     for (const more of [yield* missingShards(ctx), growKeyspaces(ctx)]) {
       opened.push(...more.actions);
       notDone.push(...more.waits.map(ofPlanner));

@@ -56,12 +56,13 @@ const WAITS: Texts<Wait> = {
     `many hosts keep crashing or freezing (${namesOf(hostIds)}), so their replicas stay: look for a bad release, command or network`,
   observeOnly: ({ reason }) => reason,
   paused: ({ reason }) => `paused: ${reason}`,
-  backlog: ({ count, limit, max, usualMax, leftMs }) => {
+  backlog: ({ count, limit, max, usualMax, hasSmallShards, leftMs }) => {
     const lowered = max < usualMax ? `, lowered from ${usualMax} during this outage` : "";
+    const small = hasSmallShards ? ", with small shards counted as fractions while the limits are unchanged" : "";
     const what =
       limit === "inAll"
-        ? `the limit of copies (${max} at a time${lowered}; scheduler limits --copies)`
-        : `the limit of copies to one host (${max}; scheduler limits --copies-per-host)`;
+        ? `the limit of copies (${max} at a time${lowered}${small}; scheduler limits --copies)`
+        : `the limit of copies to one host (${max}${small}; scheduler limits --copies-per-host)`;
     const time =
       leftMs === undefined
         ? "the time is estimated once one has ended"

@@ -29,7 +29,17 @@ export type Restraint = ModeReason | Case<"observeOnly" | "paused", { reason: st
 type PlannerWait =
   | Restraint
   /** `max`: the limit that applies now. `usualMax`: the one that is set. */
-  | Case<"backlog", { count: number; limit: "inAll" | "perHost"; max: number; usualMax: number; leftMs?: number }>
+  | Case<
+      "backlog",
+      {
+        count: number;
+        limit: "inAll" | "perHost";
+        max: number;
+        usualMax: number;
+        hasSmallShards?: boolean;
+        leftMs?: number;
+      }
+    >
   | Case<"missingShards", { keyspace: string; shortage: HostShortage }>
   | GrowthWait
   | Case<"relief", { hostId: HostId; obstacles: readonly ReliefObstacle[] }>

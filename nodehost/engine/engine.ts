@@ -28,6 +28,7 @@ import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedSh
 import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
+import { SendSlots } from "./common/send-slots.js";
 import { WalQueue } from "./common/wal-queue.js";
 import { Drain } from "./drain.js";
 import { Handovers } from "./hand-over.js";
@@ -148,6 +149,7 @@ export class Engine {
       diskChanges: new ChangeBudget(),
       diskShared: {},
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
+      sendSlots: new SendSlots(env.timers),
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
       builder: new BlockBuilder(),

@@ -1,6 +1,7 @@
 /** Explains that repairs wait for a limit of copies, and estimates how long all of them will take. */
 
 import { type Operation, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
 import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
 
@@ -16,8 +17,9 @@ export interface Backlog {
   perHost: number;
 }
 
-/** `running`: open operations. `max`: the limit for the whole deployment that applies now. */
-export function backlogWaits(view: PlanView, backlog: Backlog, running: number, max: number): Wait[] {
+/** `max`: the limit for the whole deployment that applies now. */
+export function backlogWaits(ctx: PlanContext, backlog: Backlog, max: number): Wait[] {
+  const { view, repairsOpen: running, repairsWeight } = ctx;
   const waiting = backlog.inAll + backlog.perHost;
   if (waiting === 0) return [];
   const { repairsMax, repairsPerHostMax } = view.db.limits;
@@ -27,7 +29,15 @@ export function backlogWaits(view: PlanView, backlog: Backlog, running: number, 
       : ({ limit: "perHost", max: repairsPerHostMax, usualMax: repairsPerHostMax } as const);
   const meanMs = meanCopyMs(view);
   const rounds = Math.ceil((waiting + running) / Math.max(1, running));
-  return [{ kind: "backlog", count: waiting, ...limit, ...(meanMs !== undefined && { leftMs: rounds * meanMs }) }];
+  return [
+    {
+      kind: "backlog",
+      count: waiting,
+      hasSmallShards: repairsWeight < running,
+      ...limit,
+      ...(meanMs !== undefined && { leftMs: rounds * meanMs }),
+    },
+  ];
 }
 
 function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {

@@ -18,6 +18,7 @@ import type { DirectoryRefusal, PeerMemory } from "./peer-memory.js";
 import type { RateLimit } from "./rate-limit.js";
 import type { LatencyMeters } from "./request-latency.js";
 import type { Sequences } from "./request-sequences.js";
+import type { SendSlots } from "./send-slots.js";
 import type { WalQueue } from "./wal-queue.js";
 
 export interface EngineOptions {
@@ -96,6 +97,7 @@ export interface ReplicaPorts {
   readonly slicer: Slicer;
   readonly diskChanges: ChangeBudget;
   readonly diskShared: SharedByStores;
+  readonly sendSlots: SendSlots;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;

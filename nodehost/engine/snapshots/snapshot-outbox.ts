@@ -16,6 +16,7 @@ import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
+import { isBusy } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
 /** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
@@ -106,7 +107,8 @@ export class SnapshotOutbox {
     const sending: Sending = { index: newest.index, totalBytes: 0, meter: new CopyMeter(this.#ports.env.now) };
     this.#sending.set(to, sending);
     this.pins.sending(to, newest.index);
-    this.#stream(request, newest, sending).then(
+    const stream = (): Promise<void> => this.#stream(request, newest, sending);
+    this.#ports.sendSlots.run(stream, this.#signal).then(
       () => {
         this.pins.sent(to);
         this.#ended(to, sending.index, true);
@@ -187,7 +189,9 @@ export class SnapshotOutbox {
   #failed(to: ReplicaId, index: Index, error: unknown): void {
     const { shardId, replicaId } = this.#replica;
     const why = errorText(error);
-    this.#ports.logger.warn({ shardId, replicaId, to, error: why }, "sending a snapshot failed");
+    // A busy receiver is normal while many shards are repaired, and the transfer is retried.
+    const level = isBusy(error) ? "debug" : "warn";
+    this.#ports.logger[level]({ shardId, replicaId, to, error: why }, "sending a snapshot failed");
     this.#ended(to, index, false, why);
   }
 

@@ -2,26 +2,32 @@
  * Measures how fast the masters move thousands of small replicas with the default limits. Three hosts hold every shard,
  * and a fourth one receives the replicas. Clients write meanwhile, and every acknowledged write is read back.
  */
+
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { Limit } from "../../../deploy/cli/local/wait.js";
 import { KvClient } from "../../../nodehost/kv.js";
 import { connect } from "../../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { Note } from "../objects-note.js";
+import { fill } from "./fill.js";
 
 export interface BacklogRow {
   readonly app: "kv" | "objects";
   readonly shards: number;
   readonly cause: "death" | "drain" | "newHost";
+  /** The logs are compacted, so that each new replica needs a snapshot transfer. */
+  readonly isCompacted?: boolean;
 }
 
 export const BACKLOG_ROWS: ReadonlyMap<string, BacklogRow> = new Map([
   ["few", { app: "kv", shards: 100, cause: "death" }],
   ["kv", { app: "kv", shards: 3_000, cause: "death" }],
+  ["compacted", { app: "kv", shards: 500, cause: "death", isCompacted: true }],
   ["objects", { app: "objects", shards: 1_000, cause: "death" }],
   ["drain", { app: "kv", shards: 3_000, cause: "drain" }],
   ["fill", { app: "kv", shards: 3_000, cause: "newHost" }],
@@ -45,6 +51,7 @@ interface Store {
 
 const DOWN_AFTER_MS = 15_000;
 const CREATED_PER_REQUEST = 100;
+const COMPACTED_BYTES = 16_384;
 const READS_AT_ONCE = 256;
 const PATIENT = { timeoutMs: 60_000 };
 /** An even share is three quarters of the shards. Balancing stops within its tolerance of that. */
@@ -66,6 +73,7 @@ export async function measureBacklog(
     await cluster.startHosts(3);
     store = await (row.app === "kv" ? createKv : createObjects)(cluster, row.shards);
     await until("healthy shards", () => isHealthy(cluster));
+    if (row.isCompacted) await compactLogs(cluster);
     return await underWrites(store, writesPerSecond, () => moveReplicas(cluster, row, note));
   } finally {
     store?.close();
@@ -139,6 +147,20 @@ async function createKv({ control, hosts }: LocalCluster, shards: number): Promi
       registry.close();
     },
   };
+}
+
+async function compactLogs({ hosts }: LocalCluster): Promise<void> {
+  const views = new HostViews();
+  try {
+    const all = hosts.map(({ apiAddress }) => apiAddress);
+    const shards = (await views.infos(all)).flatMap(({ apiAddress, clusterInfo }) => {
+      const addresses = [...new Set([apiAddress, ...all])];
+      return clusterInfo.filter(({ isLeader }) => isLeader).map(({ shardId }) => ({ shardId, addresses }));
+    });
+    await fill(shards, views, COMPACTED_BYTES);
+  } finally {
+    views.close();
+  }
 }
 
 async function createObjects({ control, hosts }: LocalCluster, shards: number): Promise<Store> {

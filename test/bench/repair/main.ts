@@ -107,7 +107,7 @@ async function reportBacklog(names: readonly string[]): Promise<void> {
     const { moved, seconds, acknowledged, failed, lost } = figures;
     const goal = `goal ${BACKLOG_GOAL_SECONDS} s: ${seconds <= BACKLOG_GOAL_SECONDS ? "met" : "MISSED"}`;
     const pace = `${moved} replicas in ${seconds.toFixed(1)} s (${(moved / seconds).toFixed(0)}/s), ${goal}`;
-    say(`${row.name.padEnd(8)} ${pace}; writes: ${acknowledged} acknowledged, ${failed} failed, ${lost} lost`);
+    say(`${row.name.padEnd(10)} ${pace}; writes: ${acknowledged} acknowledged, ${failed} failed, ${lost} lost`);
     if (lost > 0) process.exitCode = 1;
     runs.push({ ...row, ...figures });
   }

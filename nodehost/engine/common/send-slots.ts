@@ -1,0 +1,69 @@
+/**
+ * Lets the replicas of a host take turns at sending snapshots. The transport rejects a transfer beyond its limit, and Raft
+ * retries only after an election timeout. Without a queue, hundreds of small repairs would mostly fail and wait.
+ */
+import { pause, type Timers } from "../../../shared/env/env.js";
+import { isOpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+
+/**
+ * After this time a transfer starts without a slot, and the transport decides. The slots may be held by state machines
+ * that hang before they send anything.
+ */
+const WAIT_MS_MAX = 10_000;
+/** A slot stays unused for this long after a busy receiver, or the whole queue would fail against that receiver. */
+const BUSY_PAUSE_MS = 100;
+
+export class SendSlots {
+  readonly #timers: Pick<Timers, "after">;
+  /** In order of arrival. Aborting a controller ends its wait. */
+  readonly #waiting = new Set<AbortController>();
+  #free: number = LIMITS.snapshotStreamsOutMax;
+
+  constructor(timers: Pick<Timers, "after">) {
+    this.#timers = timers;
+  }
+
+  /** Calls `send` when a slot is free. Rejects without calling it if `signal` is aborted during the wait. */
+  async run(send: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    const isFree = this.#free > 0;
+    if (isFree) this.#free -= 1;
+    const hasSlot = isFree || (await this.#awaitSlot(signal));
+    try {
+      if (!isFree) signal.throwIfAborted();
+      await send();
+    } catch (error) {
+      if (isBusy(error) && this.#waiting.size > 0) await pause(this.#timers, BUSY_PAUSE_MS, signal);
+      throw error;
+    } finally {
+      if (hasSlot) this.#release();
+    }
+  }
+
+  async #awaitSlot(signal: AbortSignal): Promise<boolean> {
+    if (signal.aborted) return false;
+    const wait = new AbortController();
+    const end = (): void => wait.abort();
+    signal.addEventListener("abort", end);
+    this.#waiting.add(wait);
+    await pause(this.#timers, WAIT_MS_MAX, wait.signal);
+    signal.removeEventListener("abort", end);
+    // A waiter that has been given a slot is no longer in the queue.
+    return !this.#waiting.delete(wait);
+  }
+
+  #release(): void {
+    const [next] = this.#waiting;
+    if (next === undefined) {
+      this.#free += 1;
+      return;
+    }
+    this.#waiting.delete(next);
+    next.abort();
+  }
+}
+
+/** True if the sender or the receiver is at its limit of concurrent snapshot transfers. */
+export function isBusy(error: unknown): boolean {
+  return isOpError(error) && error.code === "DL_ERR_SYSTEM_BUSY";
+}
