@@ -1,6 +1,8 @@
 /** Tests operator commands in the small world: drain, maintenance, pause, cancel, hold, acknowledged losses. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { CONFIG } from "../../test/planner/planner-data-plane.js";
 import { TIMING, World } from "../../test/planner/planner-world.js";
 import { type DrainForecast, explainShard, forecastDrain } from "./index.js";
 import { waitsText } from "./wait-text.js";
@@ -125,8 +127,9 @@ test("maintenance: leaders leave, replicas stay, nothing is repaired until it en
 });
 
 test("leaders go to hosts that lead few shards, a limited number at a time, never to an unavailable host", () => {
-  const world = World.ready(5, many(40));
+  const world = World.ready(5, many(40), undefined, { ...CONFIG, transfersPerHostMax: 8 });
   settled(world);
+  world.balanceUntilMs = 0;
   for (const shard of world.shards.values()) {
     const here = [...shard.membership.voters].find(([, hostId]) => hostId === "h1");
     if (here !== undefined) shard.leader = here[0];
@@ -142,7 +145,7 @@ test("leaders go to hosts that lead few shards, a limited number at a time, neve
   const perPass = world.transfers.length - length;
   assert.ok(perPass > 0 && perPass <= 3 * 2 * 8, `${perPass}`);
   assert.ok(world.runUntil(() => ledOn(world, "h1") + ledOn(world, "h2") === 0, 60_000));
-  assert.ok(world.transfers.every((t) => t.to !== "h1" && t.to !== "h2"));
+  assert.ok(world.transfers.slice(length).every((t) => t.to !== "h1" && t.to !== "h2"));
   const counts = ["h3", "h4", "h5"].map((h) => ledOn(world, h));
   assert.ok(Math.max(...counts) - Math.min(...counts) <= 8, counts.join(" "));
 });

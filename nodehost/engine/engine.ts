@@ -122,15 +122,8 @@ export class Engine {
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
     const handovers = new Handovers(env.logger, env.now);
     const giveUp: CapacityParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
-    this.capacity = new Capacity({
-      env,
-      logDb,
-      wal: this.#wal,
-      transport,
-      handovers,
-      replicas: this.#replicas,
-      giveUp,
-    });
+    const replicas = this.#replicas;
+    this.capacity = new Capacity({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
     this.#ports = {
       env,
       logger: env.logger,
