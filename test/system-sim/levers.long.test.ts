@@ -176,7 +176,8 @@ test("the snapshot bandwidth of running hosts follows the masters' limit, and re
   // Hosts do not report a lag of a few entries at once. With the simulator's small limit the masters would wait for that.
   const run = await Scenario.begun({ catchUpEntries: 1_000 }, { voters: 1 });
   const { world } = run.system;
-  for (let i = 0; i < 60; i++) await world.until(run.put(1, `k${i}`, i < 16 ? 500_000 : 1) ?? assert.fail());
+  const leader = run.system.numberOf(run.leaderOf());
+  for (let i = 0; i < 60; i++) await run.system.cluster.put(leader, `k${i}`, "x".repeat(i < 16 ? 500_000 : 1));
   const copyMs = async (order: object, voters: number): Promise<number> => {
     await world.until(adminOf(run.system)(MASTER_SERVICE.setLimits, order));
     const startMs = world.nowMs;
@@ -204,7 +205,8 @@ test("two hot shards that one host leads get different hosts", async () => {
       work(system.numberOf(run.leaderOf(shardId)), 40);
     }
   });
-  await run.until("one is seen", () => run.master.loop.lastPlan?.actions.some((x) => /is hot/.test(x.reason)) === true);
+  const isSeen = (): boolean => run.master.loop.lastPlan?.actions.some((x) => /is hot/.test(x.reason)) === true;
+  await system.world.when("one is seen", isSeen, 150_000);
   await system.world.run(3 * system.timing.downMs);
   assert.notEqual(run.leaderOf(a), run.leaderOf(b));
   load.cancel();
