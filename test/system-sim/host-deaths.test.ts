@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { placeNewShard } from "../../master/plan/index.js";
 import { specOf } from "../planner/planner-world.js";
-import { LastingFaults } from "./lasting-faults.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
@@ -19,15 +18,22 @@ function createRun(given: Partial<SystemOptions>) {
 test("a host that dies while many hosts fail alike is down after downAfter", async () => {
   const { run, system, world, view } = createRun({ hosts: 4, shards: 4 });
   await run.begin();
-  const faults = new LastingFaults(run);
-  for (const number of [0, 1]) {
-    faults.begin(number, { kind: "freezes", illMs: 2_500, wellMs: 3_500 });
+  // Otherwise the first host could lose its replicas before the second one is known to fail too.
+  const { store } = system.leader()?.master ?? assert.fail();
+  const setPaused = (paused: boolean) =>
+    world.until(store.commit({ kind: "setScheduler", paused, reason: "", atMs: 0 }));
+  await setPaused(true);
+  // The freezes end with the death, because a shard with a dead voter and a freezing one has no quorum to repair it.
+  for (let freezes = 0; view()?.detector.failingAlike === undefined; freezes++) {
+    assert.ok(freezes < 16, "the hosts are not seen to fail alike");
+    system.freeze(freezes % 2, 2_500);
     await world.run(3_000);
   }
-  await world.when("many hosts fail alike", () => view()?.detector.failingAlike !== undefined, 8 * DOWN_MS);
   run.kill(1);
+  await setPaused(false);
   await world.run(1.2 * DOWN_MS);
   assert.equal(view()?.detector.hosts.get(system.hostIdOf(1))?.state, "Down");
+  assert.ok(view()?.detector.failingAlike?.includes(system.hostIdOf(1)));
   await world.when("its replicas are replaced", () => !view()?.db.placedCounts.get(system.hostIdOf(1)), 4 * DOWN_MS);
   assert.equal(run.result().problem, "");
 });
