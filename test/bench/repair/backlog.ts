@@ -94,7 +94,7 @@ async function moveReplicas(
   if (first === undefined) throw new Error("the cluster has no host");
   note(`waiting for the first operation (${cause})`);
   if (cause === "death") await first.process.kill();
-  if (cause === "drain") await control.drainHost(first.hostId, { force: true, ...PATIENT });
+  if (cause === "drain") await control.drainHosts([first.hostId], { force: true, ...PATIENT });
   await cluster.startHosts(1);
   const received = async (): Promise<number> =>
     (await control.hosts()).find(({ hostId }) => hostId === cluster.hosts.at(-1)?.hostId)?.replicas ?? 0;
