@@ -17,6 +17,8 @@ export interface OverloadPlan {
 
 const NORMAL_LOAD = 0.7;
 const LOADS = [NORMAL_LOAD, 1.5, 3];
+/** Hosts whose code V8 has not optimized yet would show only a fraction of their capacity. */
+const WARMUP_MS = 10_000;
 const RECOVERY_PERIOD_MS = 250;
 
 /** Each measured period calls its own range of objects, so their balances count exactly its applied commands. */
@@ -55,7 +57,7 @@ async function measure(
     (range: number, options = { timeoutMs }): Call =>
     (number) =>
       row.call(keyspace.account(range * row.objects + (number % row.objects), options));
-  await callFor(row.callers, measureMs, callRange(0, PATIENT));
+  await callFor(row.callers, WARMUP_MS, callRange(0, PATIENT));
   const capacity = throughput(await callFor(row.callers, measureMs, callRange(0, PATIENT)));
   const loop = new OpenLoop();
   const measured = [];

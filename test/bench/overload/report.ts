@@ -52,6 +52,8 @@ const COLUMNS: Readonly<Record<string, (step: Step) => number>> = {
 function listGoals(result: OverloadResult, timeoutMs: number): Goal[] {
   const highest = result.steps.at(-1) ?? assert.fail();
   return [
+    // If the hosts kept up, all other goals would be met without being tested.
+    ["the hosts were overloaded: goodput / offered", highest.goodput / highest.offered, "≤", 0.9],
     ["goodput / capacity", highest.goodput / result.capacity, "≥", 0.9],
     ["applied commands reported as failed, %", 100 * highest.appliedButFailed, "≤", 0.5],
     ["median time to a rejection / timeout", highest.rejectionMs / timeoutMs, "≤", 0.15],

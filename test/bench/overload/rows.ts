@@ -15,7 +15,7 @@ export interface OverloadRow {
 }
 
 export const OVERLOAD_ROWS: readonly OverloadRow[] = [
-  { id: "cheap", keyspace: { shards: 6 }, objects: 1_000, callers: 512, call: (account) => account.deposit(0) },
+  { id: "cheap", keyspace: { shards: 6 }, objects: 1_000, callers: 2_048, call: (account) => account.deposit(0) },
   { id: "commands", keyspace: { shards: 6 }, objects: 1_000, callers: 128, call: (account) => account.deposit(5) },
   {
     id: "queries",

@@ -14,7 +14,8 @@ import { evictStateFiles } from "./page-cache.js";
 /** A multiple of the number of hosts, so that all lead equally many. */
 const SHARDS = 6;
 const CALLERS = 256;
-const DISK_OBJECTS = 60_000;
+/** With 1 kB each, these fill enough pages that some are still cold in the last turn, as with a million small objects. */
+const DISK_OBJECTS = 50_000;
 
 /** CPU time counts from the end of the previous turn, to include the work that a build defers into its pause. */
 function writeTurn({ cluster }: Deployment, turnMs: number, call: Call): Turn {
@@ -36,10 +37,10 @@ export function burstTurn(count: number, call: Call): Turn {
   };
 }
 
-async function importAccounts({ client }: Keyspace, count: number): Promise<void> {
+async function importAccounts({ client }: Keyspace, count: number, noteLength = 0): Promise<void> {
   function* records() {
     for (let number = 0; number < count; number++)
-      yield { type: "account", key: `a${number}`, state: recordOf(number) };
+      yield { type: "account", key: `a${number}`, state: { ...recordOf(number), note: randomText(noteLength) } };
   }
   await client.import(records());
 }
@@ -61,7 +62,7 @@ export async function diskWrites(site: Site): Promise<Turn> {
   const deployment = await deploy(site);
   const { cluster } = deployment;
   const keyspace = await deployment.createKeyspace("main", { shards: SHARDS, storage: "disk" });
-  await importAccounts(keyspace, DISK_OBJECTS);
+  await importAccounts(keyspace, DISK_OBJECTS, 840);
   await Promise.all(cluster.hosts.map((host) => host.process.stop()));
   evictStateFiles(site.directory);
   await Promise.all(cluster.hosts.map((host) => cluster.restartHost(host)));

@@ -20,7 +20,8 @@ const FOLDERS = 12;
 const ROW_BYTES = 64_000;
 const WATCHES = 200;
 const WATCH_QUERY_MS = 1.5;
-const WATCH_SECONDS = 3;
+/** Long enough to use up a budget that a host has saved during the turn of the other build. */
+const WATCH_SECONDS = 6;
 
 async function openApp({ home, directory }: Site, storage: ObjectStorage) {
   const app = defineApp(await import(exportOf(home, "drumline/objects")));

@@ -7,7 +7,7 @@ import type { Turn } from "./figures.js";
 export interface RegressionRow {
   readonly id: string;
   readonly setUp: (site: Site) => Promise<Turn>;
-  /** How often both builds are started. CPU-bound rows need two starts, because processes of one build differ. */
+  /** How often both builds are started. Several starts average out the differences between processes of one build. */
   readonly starts: number;
   /** Turns after each start of which only the failed calls count. */
   readonly warmups: number;
@@ -24,8 +24,8 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "distant-writes", setUp: distantWrites, starts: 1, warmups: 3, turns: 8, needsLinux: true },
   { id: "cold-rows", setUp: coldRows, starts: 1, warmups: 0, turns: 5, needsLinux: true },
   { id: "watches", setUp: watchLatency, starts: 1, warmups: 0, turns: 3 },
-  { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 2, turns: 6 },
-  { id: "burst-large", setUp: largeBurst, starts: 2, warmups: 1, turns: 4 },
+  { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 1, turns: 5 },
+  { id: "burst-large", setUp: largeBurst, starts: 1, warmups: 1, turns: 6 },
   { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
   { id: "killed-host", setUp: (site) => failover(site, "SIGKILL"), starts: 1, warmups: 0, turns: 4 },
   { id: "frozen-host", setUp: (site) => failover(site, "SIGSTOP"), starts: 1, warmups: 0, turns: 3 },
