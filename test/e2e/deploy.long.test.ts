@@ -19,6 +19,7 @@ const run = promisify(execFile);
 
 /** Metrics that are exported only after a certain event, with certificates, or by other processes. */
 const LATE = [
+  "drumline_overload_hot_shard",
   "drumline_archive_mark_age_seconds",
   "drumline_directory_refused",
   "drumline_certificate_expiry_timestamp_seconds",
