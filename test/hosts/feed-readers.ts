@@ -29,6 +29,9 @@ const SHELVES = 16;
 const BOUNDS = [1024, 4096, 16_384, 65_536];
 /** So small that objects and listings take several pages. */
 const SMALL_PAGE = { objects: 12, keys: 50, logBytes: 1_500 };
+/** With these pages a reader usually has a backlog. It would keep falling out of a smaller log. */
+const TINY_PAGE = { objects: 4, keys: 20, logBytes: 500 };
+const TINY_PAGE_BOUND_MIN = 16_384;
 /** Two segments, each with a largest item. */
 const OVERSHOOT_BYTES = 2_000;
 
@@ -63,7 +66,7 @@ export class FeedReaders {
 
   /** The first shelves are older than the log, so only a listing finds them. */
   async begin(): Promise<void> {
-    if (this.#int(4) > 0) Object.assign(FEED_PAGE, SMALL_PAGE);
+    if (this.#int(4) > 0) Object.assign(FEED_PAGE, this.#bound < TINY_PAGE_BOUND_MIN ? SMALL_PAGE : TINY_PAGE);
     await Promise.all(Array.from({ length: SHELVES }, (_, at) => this.#import(at % 2 === 0 ? `${at}` : undefined)));
     await this.#setBound(this.#bound);
     for (const [at, mirror] of this.#mirrors.entries()) {

@@ -32,7 +32,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "cursor-passes-its-backlog",
-    seed: ["objects", 7],
+    seed: ["objects", 8706],
     file: "nodehost/objects/admin/feed.ts",
     find: "...oldestUndelivered(backlog, delivered)",
     replace: "...oldestUndelivered(backlog, delivered), offset: backlog.end, afterKey: undefined",
