@@ -177,10 +177,13 @@ export class Answers {
     this.#charge(account, client, sizeOf(call));
     if (call.confirmed <= client.confirmed) return;
     client.confirmed = call.confirmed;
-    for (let first = answers[0]; first !== undefined && first.number <= call.confirmed; first = answers[0]) {
-      answers.shift();
-      this.#charge(account, client, -sizeOf(first));
+    let count = 0;
+    for (let next = answers[0]; next !== undefined && next.number <= call.confirmed; next = answers[++count]) {
+      this.#charge(account, client, -sizeOf(next));
     }
+    // One call can confirm a whole burst, and each `shift` moves all elements of a long array.
+    if (count === 1) answers.shift();
+    else if (count > 1) answers.splice(0, count);
   }
 
   #account(caller: string | undefined): Account {
