@@ -22,5 +22,5 @@ export const IMPORTS: readonly Mutant[] = BUGS.map((bug) => ({
   ...bug,
   objects: true,
   faults: "recovery,correction,split,crash",
-  seed: ["objects", 2],
+  seed: ["objects", 1],
 }));
