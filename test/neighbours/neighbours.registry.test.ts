@@ -3,10 +3,11 @@
  * so that nothing else installs them. Each program starts its own mock server, and checks its results itself.
  */
 import assert from "node:assert/strict";
-import { cpSync, readdirSync } from "node:fs";
+import { cpSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { printed } from "../kit/recipes.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
 import { npm, pack, run } from "../pack/pack.js";
@@ -20,6 +21,7 @@ const NOT_FOR_EACH_NODE = ["kit.mjs", "counter.mjs", "next.mjs"];
 const project = await tempDir();
 for (const name of ["package.json", "package-lock.json", "programs"])
   cpSync(join(SOURCE, name), join(project, name), { recursive: true });
+writeFileSync(join(project, "drumline-spans.mjs"), printed("docs/operate/tracing.md", "bindStore"));
 const installed = await npm(["install", ...QUIET, await pack(project)], project);
 assert.equal(installed.code, 0, installed.stderr);
 
