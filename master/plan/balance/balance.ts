@@ -22,7 +22,7 @@ import type { PlannedAction } from "../types.js";
 import type { BalanceObstacle, Wait } from "../waits.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
 import type { StuckShard } from "./hot-shards.js";
-import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
+import { inUse, type Moved, mayBalance, movedLately, settled, startMove } from "./moves.js";
 
 /** Maximum number of shards per pass that are checked for better places. */
 const PATROL_MAX = 4_000;
@@ -201,7 +201,7 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
     if (to === undefined || moved?.from.has(hostId) === true) continue;
     for (const victim of followers) {
       const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(victim.hostId) - 1);
-      if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayGo(ctx, facts, victim, to)) continue;
+      if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayBalance(ctx, facts, victim, to)) continue;
       ctx.memory.startCooldown(["hotFollowerMoved"]);
       return [startMove(ctx, facts, { victim, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
     }
@@ -248,7 +248,7 @@ function moveOne({ ctx, recent }: Step, from: HostRecord, to: HostRecord): Plann
     tries += 1;
     const facts = settled(ctx, shard);
     const victim = facts?.members.find((m) => m.hostId === from.hostId && m.role !== "witness");
-    if (facts === undefined || victim === undefined || !mayGo(ctx, facts, victim, to)) continue;
+    if (facts === undefined || victim === undefined || !mayBalance(ctx, facts, victim, to)) continue;
     if (facts.leader?.info.replicaId !== victim.replicaId) return startMove(ctx, facts, { victim, host: to, why });
     led ??= { facts, victim };
   }

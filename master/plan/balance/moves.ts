@@ -4,7 +4,7 @@ import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import { openMove } from "../orders/replica-move.js";
-import { compareRanks, spreadCost, whyNot } from "../placement/placement.js";
+import { compareRanks, matesOf, spreadCost, whyNot } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import { commit } from "../repair/host-requests.js";
 import { guardStep } from "../repair/quorum-guard.js";
@@ -79,6 +79,14 @@ export function mayGo(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, 
   if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !== undefined)
     return false;
   return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, victim.hostId)) <= 0;
+}
+
+/** Like `mayGo`, but even load is also no reason to join a non-voting member on its machine. A full host is one. */
+export function mayBalance(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: HostRecord): boolean {
+  const from = ctx.view.db.hosts.get(victim.hostId);
+  if (from === undefined || !mayGo(ctx, facts, victim, to)) return false;
+  const others = facts.members.filter((m) => m !== victim).map((m) => m.hostId);
+  return matesOf(ctx, to, others) <= matesOf(ctx, from, others);
 }
 
 /**

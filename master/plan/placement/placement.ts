@@ -301,7 +301,7 @@ export function spreadCost(
 }
 
 /** Number of these hosts that run on the same machine. */
-function matesOf(ctx: PlanContext, { labels }: HostRecord, hostIds: Iterable<HostId>): number {
+export function matesOf(ctx: PlanContext, { labels }: HostRecord, hostIds: Iterable<HostId>): number {
   const machine = labels["machine"];
   let count = 0;
   if (machine === undefined || machine === "") return count;
