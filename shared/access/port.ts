@@ -10,7 +10,7 @@ import type { OpError } from "../errors.js";
 import type { CallOptions, Method } from "../wire/grpc.js";
 
 /** The client's end of a call stream. It emits "data", "end" and "error" like a call of grpc-js. */
-export type CallsDuplex = Pick<NodeJS.ReadableStream, "on" | "emit"> & {
+export type CallsDuplex = Pick<NodeJS.ReadableStream, "on"> & {
   write(message: object): void;
   end(): void;
   cancel(): void;

@@ -423,7 +423,7 @@ export async function* callStream<Request, Reply>(
  * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error. Such
  * instrumentation goes by the first status that the stream emits, so it is given OK before the cancellation.
  */
-export function leaveStream(call: Pick<ClientReadableStream<unknown>, "emit" | "cancel">): void {
-  call.emit("status", { code: 0, details: "", metadata: new EmptyMetadata() });
+export function leaveStream(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
+  call.emit?.("status", { code: 0, details: "", metadata: new EmptyMetadata() });
   call.cancel();
 }
