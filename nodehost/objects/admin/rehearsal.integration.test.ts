@@ -191,7 +191,7 @@ test("migrations and each index run on everything, with the versions that wrote 
   const examples = new Map(report.findings[0]?.examples.map((one) => [one.key, one]));
   assert.match(
     `${examples.get("o1")?.error} ${examples.get("o1")?.at}`,
-    /TypeError: no price at .*rehearsal\.test\.[jt]s:\d+/,
+    /TypeError: no price at .*rehearsal\.integration\.test\.[jt]s:\d+/,
   );
   assert.match(examples.get("o2")?.error ?? "", /the migrated state\.cents/);
   assert.match(examples.get("o3")?.error ?? "", /the state would have \d+ bytes/);
