@@ -31,7 +31,7 @@ const TWO_EFFECTS = `
   const scopes = new EffectScopes({});
   for (const number of [1, 2]) scopes.enter({ number, mark() {} }, () => {});`;
 
-test("a process that only calls connect gets no patch", async (t) => {
+test("a process that only calls connect gets no global patch", async (t) => {
   const Counter = defineObject("counter", { initial: () => ({ n: 0 }), commands: { add: ({ state }) => ++state.n } });
   const drumline = await open({ objects: [Counter], data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
   t.after(() => drumline.close());
@@ -47,7 +47,6 @@ test("a process that only calls connect gets no patch", async (t) => {
     ];
     const before = state();
     const used = [];
-    hooks.createHook({ init: (_, type) => type === "drumline" && used.push("empty context") }).enable();
     inspector.Session.prototype.post = () => used.push("inspector");
     hooks.AsyncLocalStorage.prototype.run = () => used.push("AsyncLocalStorage");
     process.on("worker", () => used.push("Worker"));
