@@ -5,14 +5,7 @@
  *   server.addService(NODE_HOST_SERVICE, serve(NODE_HOST_SERVICE, { propose: async (request) => …, … }, onBug))
  *   const reply = await callUnary(client, NODE_HOST_SERVICE.propose, { shardId: 1, command }, { timeoutMs: 5000 })
  */
-import type {
-  Client,
-  ClientReadableStream,
-  handleServerStreamingCall,
-  handleUnaryCall,
-  Metadata,
-  ServerUnaryCall,
-} from "@grpc/grpc-js";
+import type { Client, handleServerStreamingCall, handleUnaryCall, Metadata, ServerUnaryCall } from "@grpc/grpc-js";
 import { Metadata as EmptyMetadata } from "@grpc/grpc-js";
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
