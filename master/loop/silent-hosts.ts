@@ -145,7 +145,11 @@ export class SilentHosts {
     if (!detector.onInquiry(hostId, inquiry)) return;
     this.#last.set(hostId, { atMs: env.now(), hasAnswered });
     if (hasAnswered === before) return;
-    if (hasAnswered) env.logger.warn({ hostId }, "a host is silent on NATS, but answers on its API port; check NATS");
+    if (hasAnswered)
+      env.logger.warn(
+        { hostId },
+        "a host answers on its API port, but its reports are missing; if this lasts, check NATS",
+      );
     onChange();
   }
 }
