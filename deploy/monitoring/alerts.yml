@@ -40,14 +40,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Disks or heaps lack the free space to repair the loss of one machine"
-          runbook: "RUNBOOK.md#room-is-short"
+          runbook: "RUNBOOK.md#capacity-is-low"
       - alert: DrumlineDisksNearlyFull
         expr: max by (namespace, deployment) (max_over_time(drumline_master_disks_nearly_full[5m])) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "The disks of {{ $value }} hosts are nearly full"
-          runbook: "RUNBOOK.md#room-is-short"
+          runbook: "RUNBOOK.md#capacity-is-low"
       - alert: DrumlineShardsNotSpread
         expr: max by (namespace, deployment) (max_over_time(drumline_master_shards_not_spread[5m])) > 0
         for: 1h
@@ -102,7 +102,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} shards have been under-replicated for half an hour"
-          runbook: "RUNBOOK.md#shards-stay-below-strength"
+          runbook: "RUNBOOK.md#shards-stay-under-replicated"
       # Only masters end a split, and hosts tell of it while no master leads. Masters do while the shard has no leader.
       - alert: DrumlineShardFrozen
         expr: >-
@@ -179,14 +179,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Master {{ $labels.instance }} has no connection to NATS, or is denied a subscription"
-          runbook: "RUNBOOK.md#nats-is-away"
+          runbook: "RUNBOOK.md#nats-is-unreachable"
       - alert: DrumlineHostWithoutNats
         expr: min_over_time(drumline_bus_connected[1m]) == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Host {{ $labels.instance }} has no connection to NATS, or is denied a subscription"
-          runbook: "RUNBOOK.md#nats-is-away"
+          runbook: "RUNBOOK.md#nats-is-unreachable"
       - alert: DrumlineClocksStepped
         expr: drumline_master_clock_step_seconds != 0
         labels: { severity: page }
@@ -238,7 +238,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} has refused a change of its {{ $labels.files }}, and the previous ones stay in force"
-          runbook: "RUNBOOK.md#a-file-for-access-is-refused"
+          runbook: "RUNBOOK.md#a-certificate-or-token-file-is-rejected"
       - alert: DrumlineDamageFound
         expr: max_over_time(drumline_replicas_damaged[1h]) > 0 or increase(drumline_snapshots_damaged_total[1h]) > 0
         labels: { severity: ticket }
