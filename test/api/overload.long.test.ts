@@ -7,7 +7,8 @@ import { test } from "node:test";
 import { CallTurns, SLICE_CALLS, TURN_MS } from "../../nodehost/grpc/call-turns.js";
 import { CallWindow } from "../../nodehost/grpc/call-window.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
-import { CallQueue, type QueuedCall } from "../../shared/client/hosts/call-queue.js";
+import type { QueuedCall } from "../../shared/client/hosts/call-lane.js";
+import { CallQueue } from "../../shared/client/hosts/call-queue.js";
 import type { Random } from "../../shared/env/env.js";
 import { volume } from "../kit/volume.js";
 

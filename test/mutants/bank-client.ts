@@ -30,7 +30,7 @@ export const CLIENT: readonly Mutant[] = [
   },
   {
     id: "client-sheds-a-burst",
-    file: "shared/client/hosts/call-queue.ts",
+    file: "shared/client/hosts/call-lane.ts",
     find: "if (isOverloaded) return",
     replace: "if (isOverloaded || waitedMs > 0) return",
     invariant: "a burst that could be served in time is rejected (C3)",

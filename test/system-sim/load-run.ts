@@ -29,6 +29,8 @@ export interface CallSpec {
   readonly kind: CallKind;
   readonly costMs: number;
   readonly timeoutMs: number;
+  /** Default: one of `KEYS`, at random. */
+  readonly key?: string;
 }
 
 export interface LoadCall extends CallSpec {
@@ -173,7 +175,7 @@ export class LoadRun extends SystemRun {
     const { world } = this.system;
     const { kind, tag, timeoutMs } = call;
     const isRead = kind === "query" || kind === "read";
-    const key = `${isOfObjects(kind) ? "object" : "kv"}-${world.random.int(KEYS)}`;
+    const key = `${isOfObjects(kind) ? "object" : "kv"}-${call.key ?? world.random.int(KEYS)}`;
     const operation = this.#history.begin(isRead ? "read" : "append", key, isRead ? "" : tag);
     this.#openCalls += 1;
     try {

@@ -5,7 +5,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsOf } from "../kit/volume.js";
 import { LoadRun } from "./load-run.js";
-import { burst, drawScenario, frozenHost, LOAD_FAULTS, overload, slowCall, underFaults } from "./load-scenarios.js";
+import {
+  burst,
+  drawScenario,
+  frozenHost,
+  hotObject,
+  LOAD_FAULTS,
+  overload,
+  slowCall,
+  surge,
+  underFaults,
+} from "./load-scenarios.js";
 
 const SLOW = { kind: "command", costMs: 8_000, timeoutMs: 10_000 } as const;
 
@@ -26,6 +36,8 @@ const CASES: Readonly<Record<string, (run: LoadRun) => Promise<string>>> = {
     return burst(run, "command", 2_500);
   },
   "C4: a lasting overload of commands is rejected early": (run) => overload(run, "command", 4_000),
+  "C7: a backlog that drains slowly fails no command": (run) => surge(run, "command"),
+  "C8: queries of a hot object cost the other objects of its shard no call": (run) => hotObject(run, "query"),
 };
 
 for (const seed of seedsOf(3, 3)) {

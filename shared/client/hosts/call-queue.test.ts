@@ -1,7 +1,8 @@
 /** The queue of a call stream: which calls are sent, and which ones wait in the client. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallQueue, type QueuedCall, WAITING_MAX } from "./call-queue.js";
+import type { QueuedCall } from "./call-lane.js";
+import { CallQueue, WAITING_MAX } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -188,4 +189,24 @@ test("two hot shards that fill the window yield a third of it to another shard",
   for (const call of sent.splice(0).slice(4, 8)) queue.answered(call);
   queue.advance(0);
   assert.deepEqual(names(), ["3.0", "3.1", "3.2", "3.3"]);
+});
+
+test("the calls of a hot object keep their order, and take turns with the rest of their shard", () => {
+  const { queue, sent, names } = open(2);
+  const add = (key: string, name = key) =>
+    queue.add({ shardId: 1, key, name, bytes: 1, weight: 1, askedMs: 0, timeoutMs: 1_000, isSettled: false });
+  const hot = Array.from({ length: 100 }, (_, i) => `${i}`);
+  for (const name of hot) {
+    add("hot", name);
+    if (name === "5") add("a");
+  }
+  add("b");
+  add("c");
+  for (const [answered, call] of sent.entries()) {
+    assert.equal(sent.length, answered + 1, "both lanes together hold half of the window");
+    queue.answered(call);
+    queue.advance(0);
+  }
+  assert.deepEqual(names(), ["0", "a", "1", "b", "2", "c", ...hot.slice(3)]);
+  assert.equal(queue.waiting, 0);
 });

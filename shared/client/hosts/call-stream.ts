@@ -189,6 +189,7 @@ export class CallStream {
   /** Like `ask`, in a block. Needs a call that `isPackable`. */
   askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const call = new OpenCall(content.shardId, content, settler, limit);
+    call.key = content.key;
     call.bytes = content.args.length;
     if (this.#takesBlocks) this.#add(call, limit.signal);
     else call.reject(new OldHostError(this.#connection.address));

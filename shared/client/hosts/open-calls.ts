@@ -8,7 +8,7 @@ import { CallPacker, sharesHeader } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
 import { type AnswerSent, bytesOf, type CallSent, weightOf } from "../../wire/index.js";
-import type { QueuedCall } from "./call-queue.js";
+import type { QueuedCall } from "./call-lane.js";
 import type { AttemptState } from "./fate.js";
 import { GATHER_MAX_MS } from "./gathering.js";
 
@@ -69,6 +69,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   readonly shardId: ShardId;
   readonly content: Content;
   readonly settler: Settler<Result>;
+  key: string | undefined;
   bytes = 0;
   weight = 1;
   /** Set when the call joins the queue. */
@@ -178,6 +179,7 @@ export function singleCall(
 ): SingleCall {
   const call = new OpenCall(shardId, question, settler, limit);
   call.hostMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  call.key = question.objectCall?.key ?? undefined;
   call.bytes = bytesOf(question);
   call.weight = weightOf(question);
   return call;

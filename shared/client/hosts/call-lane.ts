@@ -1,0 +1,159 @@
+/**
+ * Calls of one shard that wait in order, and the decision whether a new call would wait too long behind them.
+ *
+ * A burst and a lasting overload begin alike, so calls may at first wait for their whole timeout. A lane is overloaded
+ * once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately unless
+ * their expected wait is short.
+ */
+import type { ShardId } from "../../types/ids.js";
+import { GRACE_MS } from "./timing.js";
+
+/**
+ * The share of a timeout for which a lane observes its calls before it changes its verdict. An overload begins no sooner
+ * than the oldest call has waited this long, and ends when no call was rejected for this long.
+ */
+const OBSERVED_SHARE = 0.5;
+/**
+ * The share of its timeout that a call may wait under overload. With a fixed time instead, a large pool of callers that
+ * retry would never get out of the overload, however long their timeout.
+ */
+const OVERLOAD_WAIT_SHARE = 0.1;
+/** An object is hot if it has at least this many of a lane's calls, and at least one in this many. */
+const HOT_CALLS = 16;
+
+export interface QueuedCall {
+  readonly askedMs: number;
+  /** The time from `askedMs` to the deadline of the whole call. */
+  readonly timeoutMs: number;
+  /** Only its timeout limits how many such calls wait: after a rejection for their number, they would wait for a retry. */
+  readonly isRepeatable?: boolean;
+  /** The call is sent as a separate gRPC call, so its bytes count for its shard but not for the stream. */
+  readonly isSeparate?: boolean;
+  readonly shardId: ShardId;
+  /** The key of the object that is called. Undefined for other calls. */
+  readonly key?: string | undefined;
+  /** Size of the commands or the query. */
+  readonly bytes: number;
+  /** Slots of the window that the call occupies: one for each command of a batch, up to the limit of its shard. */
+  weight: number;
+  /** Set by the queue: the weight of the shard's open calls and of the lane when this one began to wait. */
+  ahead?: number;
+  /** The caller already has its result, so the call is not sent any more. */
+  readonly isSettled: boolean;
+}
+
+/** The state of a lane's shard. */
+export interface ShardProgress {
+  /** The weight of its calls that are sent and not answered. */
+  readonly open: number;
+  /** When the host last served a call for which the lane had to wait. */
+  readonly progressMs: number;
+  readonly nowMs: number;
+}
+
+export class CallLane<Call extends QueuedCall> {
+  /** The queue consists of two stacks, because `Array.shift` moves all elements of a long array. */
+  #in: Call[] = [];
+  /** The oldest calls, in reverse order, so that the next one is taken with `pop`. */
+  #out: Call[] = [];
+  #weight = 0;
+  /** The number of calls by key. Most lanes never have a call, and so need no map. */
+  #counts: Map<string, number> | undefined;
+  /** The longest timeout of the calls that were rejected in the current overload, and the time when the overload ends. */
+  #rejectedTimeoutMs = 0;
+  #overloadEndMs = 0;
+
+  get length(): number {
+    return this.#in.length + this.#out.length;
+  }
+
+  get weight(): number {
+    return this.#weight;
+  }
+
+  get first(): Call | undefined {
+    return this.#out.length > 0 ? this.#out[this.#out.length - 1] : this.#in[0];
+  }
+
+  has(key: string | undefined): boolean {
+    return this.#countOf(key) > 0;
+  }
+
+  isDominatedBy(key: string | undefined): boolean {
+    return this.#countOf(key) >= Math.max(HOT_CALLS, this.length / HOT_CALLS);
+  }
+
+  push(call: Call): void {
+    this.#in.push(call);
+    this.#count(call, 1);
+  }
+
+  shift(): Call | undefined {
+    if (this.#out.length === 0) [this.#out, this.#in] = [this.#in.reverse(), this.#out];
+    const call = this.#out.pop();
+    if (call !== undefined) this.#count(call, -1);
+    return call;
+  }
+
+  /** Moves the calls of one object to the end of `other`. Both lanes keep the order of their calls. */
+  moveTo(other: CallLane<Call>, key: string | undefined): void {
+    const calls = this.#out.reverse().concat(this.#in);
+    const aheadThere = other.weight;
+    this.#out = [];
+    this.#in = [];
+    for (const call of calls) {
+      if (call.key === key) {
+        this.#count(call, -1);
+        call.ahead = (call.ahead ?? 0) + aheadThere;
+        other.push(call);
+      } else this.#in.push(call);
+    }
+  }
+
+  visitAll(visit: (call: Call) => void): void {
+    this.#out.forEach(visit);
+    this.#in.forEach(visit);
+  }
+
+  /**
+   * Estimates the wait of a new call from the wait of the oldest call, whose predecessors have all been sent. They count
+   * as answered, so the estimate errs towards accepting.
+   */
+  wouldWaitTooLong(timeoutMs: number, { open, progressMs, nowMs }: ShardProgress): boolean {
+    const { first } = this;
+    if (first === undefined) return false;
+    const waitedMs = nowMs - first.askedMs;
+    const expectedMs = (waitedMs * (open + this.#weight)) / Math.max(1, first.ahead ?? 0);
+    const isOverloaded = nowMs < this.#overloadEndMs && timeoutMs <= this.#rejectedTimeoutMs;
+    if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
+    // A queue that is stalled, as during an election, says nothing about the throughput that follows.
+    const isMeasured = waitedMs > timeoutMs * OBSERVED_SHARE && progressMs > first.askedMs;
+    return isMeasured && expectedMs > waitMaxMs(timeoutMs);
+  }
+
+  noteRejection(timeoutMs: number, nowMs: number): void {
+    const isOverloaded = nowMs < this.#overloadEndMs;
+    // Callers with short timeouts must not prolong an overload for the callers with longer timeouts.
+    if (isOverloaded && timeoutMs < this.#rejectedTimeoutMs * OBSERVED_SHARE) return;
+    this.#rejectedTimeoutMs = isOverloaded ? Math.max(this.#rejectedTimeoutMs, timeoutMs) : timeoutMs;
+    this.#overloadEndMs = nowMs + timeoutMs * OBSERVED_SHARE;
+  }
+
+  #countOf(key: string | undefined): number {
+    return key === undefined ? 0 : (this.#counts?.get(key) ?? 0);
+  }
+
+  #count({ key, weight }: Call, change: 1 | -1): void {
+    this.#weight += change * weight;
+    if (key === undefined) return;
+    const count = this.#countOf(key) + change;
+    this.#counts ??= new Map();
+    if (count === 0) this.#counts.delete(key);
+    else this.#counts.set(key, count);
+  }
+}
+
+/** With less time left, sending a call would only turn a rejection into an unknown outcome. */
+export function waitMaxMs(timeoutMs: number): number {
+  return timeoutMs - Math.min(GRACE_MS, timeoutMs / 2);
+}
