@@ -61,6 +61,7 @@ export interface ProgressRecord {
   /** The measurement starts again when one of these two changes. */
   readonly term: number;
   readonly isSuspended: boolean;
+  readonly updatedMs: number;
   /** The step of the operation that adds the member; 0 for other members. */
   readonly step: number;
   /** The last reported position, and when it last changed in either direction. */

@@ -17,7 +17,13 @@ import type { PlanContext } from "./context.js";
 import { type MemberCondition, standsStill } from "./member-condition.js";
 import type { ProgressRecord } from "./memory.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
-import { checkProgress, isUnderOverload, type ProgressProblem, trackProgress } from "./repair/progress.js";
+import {
+  checkProgress,
+  isUnderOverload,
+  keepProgress,
+  type ProgressProblem,
+  trackProgress,
+} from "./repair/progress.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
 
 export interface MemberFacts {
@@ -173,6 +179,7 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const step = isNew ? operation.step : undefined;
   const follower = isTracked ? { shard, leader, replicaId, hostId, isLoading, step } : undefined;
   const tracked = follower && trackProgress(ctx, follower);
+  if (leader === undefined) keepProgress(ctx, shard.shardId, replicaId);
   const progressProblem = follower && tracked && checkProgress(ctx, follower, tracked);
   const fails = ctx.host(hostId)?.fails === true;
   const unsound = fails ? "failing" : isBehind(around, member, lag, progressProblem) ? "behind" : undefined;

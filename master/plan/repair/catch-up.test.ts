@@ -1,7 +1,7 @@
 /** Tests how long the masters wait for a new replica that gets its data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
+import { CONFIG, TIMING } from "../../../test/planner/planner-data-plane.js";
 import { World } from "../../../test/planner/planner-world.js";
 import { explainShard } from "../index.js";
 
@@ -27,4 +27,25 @@ test("a copy that takes long is not given up as long as it makes progress", () =
   assert.match(why, /the copy, \d+ MB of 9\.0 GB, about \d+ h left/);
   world.run(CONFIG.catchUpStallMs + 10_000);
   assert.equal(failed(), 1, "without progress it is given up");
+});
+
+test("a short gap in the leader's reports does not restart the timeout of a stalled copy", () => {
+  const world = World.ready(5, [{}]);
+  world.run(10_000);
+  const { membership, leader } = world.shards.get(1) ?? assert.fail();
+  const hostOf = (replicaId: number): number => Number(membership.voters.get(replicaId)?.slice(1));
+  world.kill(hostOf([...membership.voters.keys()].find((id) => id !== leader) ?? 0));
+  const findNewcomer = () =>
+    [1, 2, 3, 4, 5]
+      .flatMap((i) => [...(world.host(i).replicas.get(1) ?? [])])
+      .find(([replicaId]) => !membership.voters.has(replicaId))?.[1];
+  assert.ok(world.runUntil(() => findNewcomer() !== undefined, 60_000));
+  Object.assign(findNewcomer() ?? {}, { copiedBytes: 0, match: 0 });
+  world.run(CONFIG.progressMs / 2);
+  world.host(hostOf(leader)).linked = false;
+  world.run(TIMING.suspectMs + TIMING.reportIntervalMs);
+  world.host(hostOf(leader)).linked = true;
+  const hasFailed = (): boolean => world.state.history.some(({ state }) => state === "failed");
+  assert.ok(!hasFailed());
+  assert.ok(world.runUntil(hasFailed, 0.75 * CONFIG.progressMs));
 });

@@ -8,7 +8,7 @@
  */
 
 import type { MemberProgress } from "../../../shared/types/control.js";
-import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
+import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { followsClosely } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
@@ -74,6 +74,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const record: ProgressRecord = {
     term,
     isSuspended,
+    updatedMs: nowMs,
     step,
     match,
     sentBytes,
@@ -89,6 +90,16 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   };
   ctx.memory.setProgress(shard.shardId, replicaId, record);
   return record;
+}
+
+/**
+ * Keeps the member's record while no leader reports. Otherwise a leader whose reports are sometimes lost would restart the
+ * measurement each time. A longer gap drops the record, because the member may have had nothing to receive.
+ */
+export function keepProgress(ctx: PlanContext, shardId: ShardId, replicaId: ReplicaId): void {
+  const record = ctx.memory.lastProgress(shardId, replicaId);
+  if (record !== undefined && ctx.nowMs - record.updatedMs <= ctx.view.config.timing.disconnectedMs)
+    ctx.memory.setProgress(shardId, replicaId, record);
 }
 
 /** True if the member's host or its leader's host is overloaded. */
