@@ -14,7 +14,6 @@ import type { Tap } from "./tap.js";
 
 const OPENINGS: readonly Fault[] = ["longCrash", "longCrash", "lostDisk", "drain"];
 const DURING_SPLITS: readonly Fault[] = ["crash", "crashAll", "killLeaderAtStep", "killLeaderAtStep", "stallLeader"];
-const CALM_BUS = { lossRate: 0, duplicateRate: 0, reorderRate: 0 };
 
 export interface NemesisOptions {
   readonly system: SimSystem;
@@ -92,7 +91,7 @@ export class Nemesis {
     const system = this.#system;
     system.cluster.network.heal();
     this.#calmLinks();
-    system.broker.setFaults(CALM_BUS);
+    this.#calmBus();
     if (system.brokerDownSince !== undefined) this.#brokerUp();
     for (const { number } of system.cluster.machines) {
       system.relink(number);
@@ -297,6 +296,11 @@ export class Nemesis {
     cluster.network.setKnobs({ dropRate: 0, duplicateRate: 0, reorderRate: 0, delayMaxMs: options.rttMs / 4 });
   }
 
+  #calmBus(): void {
+    const { broker, options } = this.#system;
+    broker.setFaults({ lossRate: 0, duplicateRate: 0, reorderRate: 0, maxDelayMs: options.rttMs / 4 });
+  }
+
   #loseDisk(number: number): boolean {
     const system = this.#system;
     if (this.#wiped !== undefined && this.#holdsMember(this.#wiped)) return false;
@@ -385,7 +389,7 @@ export class Nemesis {
       reorderRate: random.next() * 0.3,
       maxDelayMs: random.next() * 20 * options.rttMs,
     });
-    this.#after(forMs, () => broker.setFaults({ ...CALM_BUS, maxDelayMs: options.rttMs / 4 }));
+    this.#after(forMs, () => this.#calmBus());
     return true;
   }
 
