@@ -15,6 +15,11 @@ import { OverloadMeter } from "./overload-meter.js";
 /** The budgets of one round. A write takes about five rounds, so it takes about 25 ms beside one hot shard. */
 const QUEUE_MS = 5;
 const HOST_MS = 20;
+/**
+ * The host's budget is at least this many times its other work. Each round has a fixed cost for the log write and the
+ * messages, so short rounds would lower the throughput of a host on which many shards are busy.
+ */
+const HOST_GROWTH = 8;
 /** Calls get at most this part of the time for which the host may be silent. */
 const SILENCE_SHARE = 1 / 4;
 /** One very slow call must not put its shard behind all others for minutes. */
@@ -117,7 +122,7 @@ export class CallSlices {
     const otherWorkMs = nowMs - (this.#scheduledMs ?? nowMs);
     this.#scheduledMs = undefined;
     const maxMs = Math.max(QUEUE_MS, SILENCE_SHARE * this.#silenceMaxMs());
-    this.#hostMs = Math.min(maxMs, Math.max(HOST_MS, otherWorkMs));
+    this.#hostMs = Math.min(maxMs, Math.max(HOST_MS, HOST_GROWTH * otherWorkMs));
     this.#queueMs = Math.max(QUEUE_MS, Math.min(maxMs, otherWorkMs) / 2);
     for (const queue of this.#charged) {
       this.meter.addBusy(queue.shardId, queue.spentMs);

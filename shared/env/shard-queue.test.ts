@@ -60,6 +60,13 @@ test("the budget grows with the host's other work, but not with background work,
   assert.equal(round(), 44);
 });
 
+test("many busy shards keep most of the time when each round has a fixed cost", () => {
+  const { work, round, queue } = host();
+  for (let shardId = 1; shardId <= 20; shardId++) queue(shardId, 100);
+  work(5)();
+  assert.equal(round(), 40);
+});
+
 test("calls far back in the queue end at their deadline or abort, without running", async () => {
   const { round, queue } = host();
   const hot = queue(1, 1_000);
