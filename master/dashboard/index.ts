@@ -162,8 +162,7 @@ class Answers {
       return { status: 200, json };
     } catch (error) {
       const code = isOpError(error) ? error.code : "DL_ERR_INTERNAL";
-      if (!isOpError(error))
-        this.#env.logger.error({ question, error: errorText(error) }, "the dashboard has no answer");
+      if (!isOpError(error)) this.#env.logger.error({ question, error: errorText(error) }, "a dashboard query failed");
       const message = isOpError(error) ? error.message : "see the log of this master";
       return { status: statusOf(code), json: JSON.stringify({ code, message }) };
     }

@@ -67,11 +67,11 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   };
 
   it("shows problems first, and each host and shard", async () => {
-    await show("", "cannot serve");
+    await show("", "unavailable");
     assert.equal(await page.locator("a.host").count(), 9);
     assert.equal(await page.locator("a.host.bad").count(), 1);
     assert.equal(await page.locator("a.shard").count(), 30);
-    assert.match(await page.locator(".verdict").innerText(), /320 writes a second/);
+    assert.match(await page.locator(".verdict").innerText(), /320 writes per second/);
     assert.match(await page.locator("a.host.bad").innerText(), /host-0:7500\s[\s\S]*down/);
   });
 
@@ -81,8 +81,8 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
       head = {};
     });
     await show("hosts", "Hosts");
-    await show("", "cannot serve");
-    assert.match(await page.locator(".verdict").innerText(), /a second\. Masters: new leader, waiting for reports$/);
+    await show("", "unavailable");
+    assert.match(await page.locator(".verdict").innerText(), /per second\. Masters: new leader, waiting for reports$/);
   });
 
   it("every page fits a phone and has no errors", async () => {
@@ -98,7 +98,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     for (const [hash, words] of Object.entries({
       ...pages,
       [`host/${hostIdOf(0)}`]: "host-0:7500",
-      "": "cannot serve",
+      "": "unavailable",
     })) {
       await show(hash, words);
       const tooWide = await page.evaluate("document.documentElement.scrollWidth - innerWidth");
@@ -174,7 +174,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     const other = await startHttpServer({ address: "127.0.0.1:0", pages: createDashboard({ env, ask }), ...probes });
     try {
       await page.goto(`http://${other.address}/`);
-      const words = "host-0:7500 is silent: its 2 replicas will be replaced in 6 s, unless it returns.";
+      const words = "host-0:7500 is not reporting: its 2 replicas will be replaced in 6 s, unless it returns.";
       await page.getByText(words).waitFor();
     } finally {
       await other.close();
@@ -213,7 +213,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   });
 
   it("reports that no master replies, and continues automatically", async () => {
-    await show("", "cannot serve");
+    await show("", "unavailable");
     down = true;
     await page.getByText("The masters do not answer").waitFor();
     assert.equal(await page.locator("a.host").count(), 9, "what was known stays");

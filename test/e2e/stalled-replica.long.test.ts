@@ -68,7 +68,7 @@ test("a hanging leader is named, its clients are served, and it is replaced", {
   t.after(() => browser.close());
   const page = await browser.newPage();
   await page.goto(`http://${server.address}/`);
-  const section = page.locator("section", { hasText: "Replicas that do not keep up" });
+  const section = page.locator("section", { hasText: "Stalled, slow or damaged replicas" });
   assert.match(await section.innerText({ timeout: HANG_MS }), named);
 
   await admin.resumeScheduler();

@@ -91,12 +91,21 @@ function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Sliced
     cells.push(...hostsShown(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
     yield;
   }
-  const addresses = new Map(records.map((record) => [record.hostId, record.raftAddress]));
-  const key = ({ zone, machine, hostId }: HostCell): string => `${zone}\0${machine}\0${addresses.get(hostId)}`;
+  const keys = new Map(records.map((record) => [record.hostId, sortKey(hostName(record))]));
   return cells
-    .map((cell) => ({ cell, key: key(cell) }))
+    .map((cell) => ({ cell, key: `${keys.get(cell.hostId)}\0${cell.hostId}` }))
     .sort((a, b) => (a.key < b.key ? -1 : 1))
     .map(({ cell }) => cell);
+}
+
+/** The name under which the dashboard shows and sorts a host. */
+export function hostName({ labels, raftAddress }: HostRecord): string {
+  return labels["name"] || raftAddress;
+}
+
+/** Pads numbers, so that host-2 sorts before host-10. Unlike a collator, this is the same in every master's locale. */
+function sortKey(name: string): string {
+  return name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }
 
 function cellOf(host: ReturnType<typeof hostsShown>[number]): HostCell {

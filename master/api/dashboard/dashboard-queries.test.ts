@@ -71,6 +71,16 @@ describe("dashboard queries with 2,100 hosts", () => {
     assert.equal(shardCounts["healthy"], head.healthyShards);
   });
 
+  it("hosts: sorted by name across zones and pages, with numbers in numeric order", async () => {
+    for (const after of [0, 100]) {
+      const { hosts, names } = await ask(`hosts?after=${after}`);
+      assert.deepEqual(
+        hosts.map(({ hostId }) => names[hostId]),
+        Array.from({ length: 100 }, (_, i) => `host-${after + i}:7500`),
+      );
+    }
+  });
+
   it("shards: pages in the order of ids contain every shard once", async () => {
     const seen: number[] = [];
     for (let after = 0; ; after = seen.at(-1) ?? 0) {

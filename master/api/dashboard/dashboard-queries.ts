@@ -19,7 +19,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { Sliced } from "../../../shared/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
-import { hostLook, hostPage } from "./dashboard-hosts.js";
+import { hostLook, hostName, hostPage } from "./dashboard-hosts.js";
 import { keyspaceLook } from "./dashboard-keyspaces.js";
 import { loadLook } from "./dashboard-load.js";
 import { operationLook } from "./dashboard-operations.js";
@@ -87,7 +87,7 @@ function* namesIn({ view }: Looking, json: string): Sliced<Record<string, string
     if (names[hostId] !== undefined) continue;
     const host = view.db.hosts.get(hostId);
     if (host === undefined) continue;
-    names[hostId] = host.labels["name"] || host.raftAddress;
+    names[hostId] = hostName(host);
     count += 1;
     if (count === NAMES_MAX) break;
     yield;

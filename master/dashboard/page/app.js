@@ -117,13 +117,13 @@ function showHead({ mode, reason, masters: all, masterId }) {
 
 /** Keeps the old content, and shows its age. */
 function showTrouble(error) {
-  const age = state.heardAtMs === 0 ? "" : ` What you see is from ${ago(performance.now() - state.heardAtMs)}.`;
+  const age = state.heardAtMs === 0 ? "" : ` Showing data from ${ago(performance.now() - state.heardAtMs)}.`;
   if (error.status === 404 || error.status === 400) {
     show(
       main,
       h("h1", {}, "Not found"),
       h("p", {}, error.message),
-      h("p", {}, h("a", { href: "#/" }, "To the overview")),
+      h("p", {}, h("a", { href: "#/" }, "Back to the overview")),
     );
     return;
   }
@@ -142,7 +142,7 @@ function linksToOthers() {
     " ",
     h("a", { href: `${origin}/${location.hash}` }, raftAddress),
   ]);
-  return links.length > 0 && [" Try the others:", links, "."];
+  return links.length > 0 && [" Try another master:", links, "."];
 }
 
 /** Fields with `data-param` set a parameter of the URL. */

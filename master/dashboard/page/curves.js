@@ -13,7 +13,7 @@ const digits = (value) => number(value < 10 ? Math.round(value * 10) / 10 : Math
 export const CURVES = [
   { name: "writesPerSecond", title: "Writes per second", text: digits, floor: 10 },
   { name: "writeMs", title: "Write latency", text: (value) => `${digits(value)} ms`, floor: 1 },
-  { name: "cpuPercent", title: "Processor", text: (value) => `${digits(value)} %`, floor: 100 },
+  { name: "cpuPercent", title: "CPU", text: (value) => `${digits(value)} %`, floor: 100 },
   { name: "diskPercent", title: "Disk", text: (value) => `${digits(value)} %`, floor: 100 },
 ];
 
@@ -85,7 +85,12 @@ export function panel(about, curves, title = about.title) {
     "figure",
     { class: "panel", "data-key": about.name },
     h("figcaption", {}, title),
-    h("p", {}, h("strong", { class: "reading" }, latest(about, values)), h("small", {}, `scale to ${about.text(end)}`)),
+    h(
+      "p",
+      {},
+      h("strong", { class: "reading" }, latest(about, values)),
+      h("small", {}, `scale: 0 to ${about.text(end)}`),
+    ),
     curve(about, values, { stepMs: curves.stepMs, end }),
     h(
       "div",
@@ -112,6 +117,6 @@ export function readCurve({ target, clientX }) {
 /** Load and size of a shard in words. */
 export function shardLoadText({ writesPerSecond, readsPerSecond, bytesPerSecond, sizeBytes }) {
   const written = bytesPerSecond > 0 ? ` (${bytes(bytesPerSecond)})` : "";
-  const rates = `${number(writesPerSecond)} writes${written} and ${number(readsPerSecond)} reads a second`;
+  const rates = `${number(writesPerSecond)} writes${written} and ${number(readsPerSecond)} reads per second`;
   return sizeBytes > 0 ? `${rates}, size ${bytes(sizeBytes)}` : rates;
 }

@@ -20,7 +20,7 @@ import {
 } from "./parts.js";
 
 /** Names of the values of Role in the proto files. */
-const ROLES = ["", "voter", "without a vote", "witness"];
+const ROLES = ["", "voter", "non-voting", "witness"];
 
 export const shardPage = {
   questions: ({ id }) => [`shard/${encodeURIComponent(id)}`],
@@ -61,7 +61,9 @@ function wantedText({ app, voters, nonVotings, witnesses, placement, lineage, co
     placement.length > 0 && `rules ${placement.join(" ")}`,
     lineage > 0 && `membership was forced ${lineage} times`,
   ].filter(Boolean);
-  return [`App ${app}, ${voters} voters wanted`, ...others, `membership as of index ${configChangeIndex}`].join(", ");
+  return [`App ${app}, configured for ${voters} voters`, ...others, `membership as of index ${configChangeIndex}`].join(
+    ", ",
+  );
 }
 
 const PARTS = [
@@ -80,14 +82,14 @@ function why({ shard, planned, names }) {
       .map((line) => [h("dt", {}, title), h("dd", {}, linked(line.replace(/^[a-z]+: /, ""), names))]);
   });
   const asked = planned.map(({ hostId, kind, reason }) => {
-    const whom = hostId === "" ? "recorded by the masters" : ["asked of ", hostLink(hostId, names)];
+    const whom = hostId === "" ? "recorded by the masters" : ["sent to ", hostLink(hostId, names)];
     return [h("dt", {}, kind), h("dd", {}, whom, reason !== "" && [": ", linked(reason, names)])];
   });
   const nothing = described.length + asked.length === 0;
   return h(
     "section",
     { class: `why ${levelOf(shard.state)}` },
-    nothing && h("p", {}, icon("ok"), " It matches its specification: there is nothing to do."),
+    nothing && h("p", {}, icon("ok"), " The shard matches its specification. No action is needed."),
     h("dl", {}, described, asked),
     h("details", {}, h("summary", {}, "Full status"), h("pre", {}, linked(shard.reason, names))),
   );
@@ -122,11 +124,11 @@ function silenceText(host, head) {
 
 function paceText({ writesPerSecond, writeMicros = 0, diskWriteMs, cpuPercent, loopDelayMs }) {
   return [
-    `${plural(writesPerSecond, "write")} a second`,
-    writeMicros > 0 && `${number(Math.round(writeMicros / 100) / 10)} ms each`,
-    diskWriteMs > 0 && `${number(diskWriteMs)} ms until the log is durable`,
+    `${plural(writesPerSecond, "write")} per second`,
+    writeMicros > 0 && `${number(Math.round(writeMicros / 100) / 10)} ms write latency`,
+    diskWriteMs > 0 && `${number(diskWriteMs)} ms log sync latency`,
     `${number(cpuPercent)} % of a core`,
-    loopDelayMs > 0 && `event loop ${number(loopDelayMs)} ms late`,
+    loopDelayMs > 0 && `${number(loopDelayMs)} ms event loop delay`,
   ]
     .filter(Boolean)
     .join(", ");
@@ -136,7 +138,7 @@ function paceText({ writesPerSecond, writeMicros = 0, diskWriteMs, cpuPercent, l
 function contactList(contacts, names) {
   return contacts.map(({ hostId, connected, why, roundTripMicros = 0 }, i) => {
     const time = roundTripMicros > 0 && ` in ${number(Math.round(roundTripMicros / 10) / 100)} ms`;
-    return [i > 0 && ", ", hostLink(hostId, names), connected ? time : ` not: ${why || "no answer yet"}`];
+    return [i > 0 && ", ", hostLink(hostId, names), connected ? time : ` (not connected: ${why || "no answer yet"})`];
   });
 }
 
@@ -151,8 +153,8 @@ export const hostPage = {
     const disk = load === undefined ? 0 : load.diskUsedBytes + load.diskFreeBytes;
     const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const facts = [
-      ["Why", host.reason === "" ? "reporting normally" : linked(host.reason, names)],
-      ["Silent for", host.silentMs > 2_000 && silenceText(host, head)],
+      ["Status", host.reason === "" ? "reporting normally" : linked(host.reason, names)],
+      ["Last report age", host.silentMs > 2_000 && silenceText(host, head)],
       ["Maintenance ends", host.maintenanceUntilMs > 0 && new Date(host.maintenanceUntilMs).toLocaleString()],
       ["Draining", host.drainedFrom > 0 && `${host.members} of ${host.drainedFrom} replicas are still here`],
       [
@@ -168,7 +170,7 @@ export const hostPage = {
       ],
       ["Memory", load !== undefined && bytes(load.rssBytes)],
       ["Load", load !== undefined && levelOf(state) !== "bad" && paceText(load)],
-      ["Reaches", contacts?.length > 0 && contactList(contacts, names)],
+      ["Peers", contacts?.length > 0 && contactList(contacts, names)],
       ["Labels", pairs.join(", ")],
       ["Apps", host.apps.join(", ")],
       ["Version", host.version !== "" && `${host.version}, feature level ${host.featureLevel}`],
@@ -192,7 +194,7 @@ export const hostPage = {
           CURVES.map((about) => panel(about, without(unusedSteps(curves), curves))),
         ),
       ],
-      h("h2", {}, "Shards with a replica here"),
+      h("h2", {}, "Shards on this host"),
       shardTable(shards, params, `host/${id}`),
     ];
   },

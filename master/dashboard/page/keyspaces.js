@@ -14,7 +14,7 @@ export const keyspacesPage = {
       const command = h("code", {}, "drumline keyspace create");
       return [
         h("h1", {}, "Objects"),
-        h("p", { class: "quiet" }, "Objects live in a keyspace, and there is none yet: ", command, " makes one."),
+        h("p", { class: "quiet" }, "Objects live in a keyspace, and there is none yet: ", command, " creates one."),
       ];
     }
     return [
@@ -43,7 +43,7 @@ const nameOf = ({ type, method }) => h("span", {}, h("span", { class: "quiet" },
 /** Which command explains the problems of a keyspace. */
 function nextStep(name) {
   const command = (verb) => h("code", {}, `drumline object ${verb} ${name}`);
-  return ["Run ", command("errors"), " to see what failed and why, or ", command("status"), " to see what waits."];
+  return ["Run ", command("errors"), " to see what failed and why, or ", command("status"), " to see pending tasks."];
 }
 
 /** The problems of all keyspaces, for the overview; false if there are none. */
@@ -86,7 +86,7 @@ function verdict({ name, app, shards, shardsReported, problems, isAuto, growth }
       problems.length > 0 && h("p", {}, nextStep(name)),
       level === "ok" && h("p", {}, "Nothing is failing, and nothing is overdue."),
       Boolean(growth) && h("p", { class: "growth" }, sentence(growth)),
-      missing > 0 && h("p", {}, `The figures lack ${plural(missing, "shard")}: ${why}.`),
+      missing > 0 && h("p", {}, `These figures exclude ${plural(missing, "shard")}: ${why}.`),
     ),
   );
 }
@@ -105,15 +105,15 @@ function tiles({ objects, alarms, timers, effects, perSecond, messages, failing,
       note(`${number(alarms)} with an alarm`, timers > 0 && `, ${plural(timers, "timer")}`),
     ),
     tile("Runs per second", rounded(perSecond), note("mean of the last minute")),
-    tile("Messages that wait", number(messages), note(waits || "none is overdue")),
-    effects > 0 && tile("Unfinished effects", number(effects), note("they run, or wait for an attempt")),
+    tile("Pending messages", number(messages), note(waits || "none is overdue")),
+    effects > 0 && tile("Unfinished effects", number(effects), note("running, or waiting for an attempt")),
     tile(
       "Nearest limit",
       `${number(budget.percent)} %`,
       bar(budget.percent / 100, `${budget.percent} % used`, budget.percent >= FULL_PERCENT ? "bad" : ""),
       budget.percent > 0
-        ? note(`of the room for ${budget.text}, `, shardLink(budget.shardId))
-        : note("of the room for answers, messages and effects"),
+        ? note(`of the capacity for ${budget.text}, `, shardLink(budget.shardId))
+        : note("of the capacity for answers, messages and effects"),
     ),
   );
 }
@@ -125,20 +125,20 @@ function failingWork({ name, failingMethods }) {
     [
       row.count > row.stopped && pill("warn", "retried, at least hourly"),
       " ",
-      row.stopped > 0 && pill("bad", `${number(row.stopped)} stopped after ending hosts`),
+      row.stopped > 0 && pill("bad", `${number(row.stopped)} stopped after crashing hosts`),
     ],
   ]);
   return [
     h("h2", {}, "Failing tasks"),
     table(["Method", "Failing", "Next run"], rows),
-    quiet("After a fix, ", h("code", {}, `drumline object retry ${name}`), " runs them at once."),
+    quiet("After a fix, ", h("code", {}, `drumline object retry ${name}`), " retries them immediately."),
   ];
 }
 
 /** A rate, with a bar that compares it with the highest one of its table. */
 function rate(perSecond, rows) {
   const most = Math.max(...rows.map((row) => row.perSecond));
-  const share = bar(perSecond / (most || 1), `${rounded(perSecond)} a second`);
+  const share = bar(perSecond / (most || 1), `${rounded(perSecond)} per second`);
   return h("span", { class: "rate" }, h("span", {}, rounded(perSecond)), share);
 }
 
@@ -158,12 +158,12 @@ function methods({ methods: all, moreMethods }) {
     h(
       "div",
       { class: "figures" },
-      table(["Method", "Per second", "Median", "99 %", "Refused", "Rejected", "Failed"], rows),
+      table(["Method", "Per second", "Median", "p99", "Refused", "Rejected", "Failed"], rows),
     ),
     quiet(
-      moreMethods > 0 && `${number(moreMethods)} more have run less often. `,
-      "The last minute, with alarms, messages, timers and effects. Refused: the object said no. ",
-      "Rejected: wrong arguments, or a caller that is not allowed. Failed: it threw an error.",
+      moreMethods > 0 && `${number(moreMethods)} less frequent methods are not shown. `,
+      "Covers the last minute, including alarms, messages, timers and effects. Refused: the method threw a Refusal. ",
+      "Rejected: invalid arguments or an unauthorized caller. Failed: the method threw another error.",
     ),
   ];
 }
@@ -179,7 +179,7 @@ function hotKeys({ showsKeys, hotKeys: all }) {
     const setting = h("code", {}, "objectsShowKeys");
     return quiet("Keys are hidden, because this page has no login. Hosts with the setting ", setting, " show them.");
   }
-  if (all.length === 0) return quiet("No object stands out.");
+  if (all.length === 0) return quiet("No hot keys.");
   const rows = all.map(({ type, key, perSecond }) => [
     h("span", {}, h("span", { class: "quiet" }, `${type} `), h("bdi", {}, key)),
     rate(perSecond, all),

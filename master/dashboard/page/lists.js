@@ -4,7 +4,7 @@ import { bytes, events, hostLink, linked, number, operation, shardLink, statePil
 
 const HOST_STATES = ["trouble", "up", "suspect", "disconnected", "down", "maintenance", "stopping"];
 /** Sort orders of the shards, by the value of `sort`. */
-const SORTS = { "": "number", writes: "most writes", reads: "most reads", size: "largest" };
+const SORTS = { "": "id", writes: "most writes", reads: "most reads", size: "largest" };
 const SHARD_STATES = ["trouble", "healthy", "creating", "degraded", "unavailable", "tombstoned"];
 
 const only = (params, ...names) => {
@@ -34,7 +34,19 @@ export const hostsPage = {
       h("h1", {}, "Hosts"),
       filters(params, HOST_STATES, "address, label or id"),
       table(
-        ["Host", "State", "Zone", "Machine", "Version", "Started", "Replicas", "Leads", "Writes/s", "Disk", "Why"],
+        [
+          "Host",
+          "State",
+          "Zone",
+          "Machine",
+          "Version",
+          "Started",
+          "Replicas",
+          "Leaders",
+          "Writes/s",
+          "Disk",
+          "Details",
+        ],
         rows,
       ),
       pager({
@@ -56,7 +68,7 @@ export const shardsPage = {
   render({ params }, answer) {
     return [
       h("h1", {}, "Shards"),
-      filters(params, SHARD_STATES, "number or name", sortField(params)),
+      filters(params, SHARD_STATES, "id or name", sortField(params)),
       shardTable(answer, params, "shards"),
     ];
   },
@@ -81,7 +93,7 @@ export function shardTable({ shards, found, before, names }, params, name) {
   });
   const last = shards.at(-1)?.shardId ?? 0;
   const pages = { params, name, found, first: before, count: shards.length, last, back: before > 0 ? 0 : -1 };
-  const headers = ["Shard", "State", "App", "Members", "Leader", "Writes/s", "Reads/s", "Size", "Why"];
+  const headers = ["Shard", "State", "App", "Members", "Leader", "Writes/s", "Reads/s", "Size", "Details"];
   const isSorted = Boolean(params.get("sort")) && found > shards.length;
   const first = isSorted && h("p", { class: "quiet" }, `The first ${shards.length} of ${number(found)}.`);
   return [table(headers, rows), first || pager(pages)];
@@ -159,7 +171,9 @@ function pager({ params, name, found, first, count, last, back }) {
     return `#/${name}?${query}`;
   };
   const isAll = count === found;
-  const range = isAll ? number(found) : `${number(first + 1)} to ${number(first + count)} of ${number(found)}`;
+  const range = isAll
+    ? `${number(found)} in total`
+    : `${number(first + 1)} to ${number(first + count)} of ${number(found)}`;
   return h(
     "p",
     { class: "pager" },

@@ -47,7 +47,7 @@ export const mastersPage = {
       ["Deployment", String(head.deploymentId)],
       ["Feature level", head.featureLevel > 0 && number(head.featureLevel)],
       ["Repairs", head.mode === "running" ? "as needed" : head.reason || head.mode],
-      ["A silent host is replaced after", duration(head.downAfterMs)],
+      ["An unresponsive host is replaced after", duration(head.downAfterMs)],
       ...settings.map(({ text, value, unit }) => [
         text,
         unit === "ms" && value >= 1_000 ? duration(value) : `${number(value)} ${unit}`,

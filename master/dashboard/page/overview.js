@@ -37,7 +37,7 @@ export const overviewPage = {
         h("div", {}, h("h1", {}, text), more),
       ),
       objectProblems(answer.troubledKeyspaces ?? [], names),
-      noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
+      noteList("Stalled, slow or damaged replicas", answer.stalledReplicas ?? [], names),
       noteList("Shards that need attention", answer.shardNotes ?? [], names),
       noteList("Hosts that keep failing", answer.hostNotes ?? [], names),
       noteList("Overloaded hosts", answer.overloadNotes ?? [], names),
@@ -73,27 +73,30 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeysp
   const awayCount = away.reduce((sum, [, count]) => sum + count, 0);
   const hosts = awayCount === 0 ? "" : `${plural(awayCount, "host")} ${awayCount === 1 ? "is" : "are"} unhealthy.`;
   const doing = head.operationsOpen === 0 ? "" : `${plural(head.operationsOpen, "operation")} in progress.`;
-  const rate = !writesPerSecond ? "" : `${plural(writesPerSecond, "write")} a second.`;
+  const rate = !writesPerSecond ? "" : `${plural(writesPerSecond, "write")} per second.`;
   // The reason comes last, because it may end with a command, which a full stop would seem to be a part of.
   const reason = head.mode === "running" || !head.reason ? "" : `Masters: ${head.reason}`;
   const more = h("p", {}, [hosts, doing, rate, reason].filter(Boolean).join(" "));
-  if (unavailable > 0)
-    return { level: "bad", text: `${plural(unavailable, "shard")} of ${number(all)} cannot serve`, more };
+  const share = (count) => `${number(count)} of ${plural(all, "shard")}`;
+  if (unavailable > 0) return { level: "bad", text: `${share(unavailable)} unavailable`, more };
   if (found.shardsRefusingWrites > 0)
     return {
       level: "bad",
-      text: `${plural(found.shardsRefusingWrites, "shard")} of ${number(all)} cannot take writes`,
+      text: `${share(found.shardsRefusingWrites)} rejecting writes`,
       more,
     };
-  if (head.mode === "observeOnly") return { level: "bad", text: "The masters only observe", more };
-  if (degraded > 0)
-    return { level: "warn", text: `${plural(degraded, "shard")} of ${number(all)} below strength`, more };
+  if (head.mode === "observeOnly") return { level: "bad", text: "The masters are in observe-only mode", more };
+  if (degraded > 0) return { level: "warn", text: `${share(degraded)} under-replicated`, more };
   if (creating > 0) return { level: "busy", text: `${plural(creating, "shard")} being created`, more };
   if (all === 0) return { level: "idle", text: "There are no shards yet", more };
-  const text = `All ${plural(all, "shard")} at strength`;
+  const text = `All ${plural(all, "shard")} healthy`;
   if (found.overloadNotes?.length > 0) return { level: "warn", text: `${text}, but hosts are overloaded`, more };
   if (found.shardsNotSpread > 0)
-    return { level: "warn", text: `${text}, but ${number(found.shardsNotSpread)} not spread`, more };
+    return {
+      level: "warn",
+      text: `${text}, but ${number(found.shardsNotSpread)} not spread across failure domains`,
+      more,
+    };
   if (troubledKeyspaces.length > 0) return { level: "warn", text: `${text}, but objects need attention`, more };
   return { level: awayCount > 0 || head.mode !== "running" ? "warn" : "ok", text, more };
 }
@@ -105,7 +108,7 @@ function soonText({ hosts, head, names }) {
     .sort((a, b) => a.inMs - b.inMs)
     .slice(0, SILENT_MAX)
     .map(({ hostId, members, inMs }) => {
-      const what = ` is silent: its ${plural(members, "replica")} will be replaced in ${duration(inMs)}`;
+      const what = ` is not reporting: its ${plural(members, "replica")} will be replaced in ${duration(inMs)}`;
       return h("p", { "data-key": hostId }, hostLink(hostId, names), what, ", unless it returns.");
     });
   return lines.length > 0 && lines;
@@ -113,7 +116,9 @@ function soonText({ hosts, head, names }) {
 
 function idleText({ shardCounts: { creating, degraded, unavailable } }) {
   const isWell = creating + degraded + unavailable === 0;
-  return isWell ? "Nothing: every shard is healthy." : "Nothing at the moment. Open an unhealthy shard to see why.";
+  return isWell
+    ? "No operations. Every shard is healthy."
+    : "No operations at the moment. Open an unhealthy shard to see why.";
 }
 
 function noteList(title, notes, names) {
@@ -144,7 +149,10 @@ function hostMap({ hosts, more, names }) {
   const isSmall = hosts.length > CARDS_MAX;
   const most = Math.max(1, ...hosts.map((host) => host.members));
   const draw = (host) => (isSmall ? hostCell : hostCard)(host, names, most);
-  const zones = [...groups(hosts, (host) => host.zone)].map(([zone, inZone]) => {
+  const byZone = [...groups(hosts, (host) => host.zone)].sort(([a], [b]) =>
+    a.localeCompare(b, "en", { numeric: true }),
+  );
+  const zones = byZone.map(([zone, inZone]) => {
     const machines = [...groups(inZone, (host) => host.machine || host.hostId)].map(([machine, on]) => {
       if (on.length === 1) return on.map(draw);
       return h("div", { class: "machine", "data-key": machine }, h("small", {}, machine), h("div", {}, on.map(draw)));
@@ -159,7 +167,8 @@ function hostMap({ hosts, more, names }) {
       h("div", { class: "hosts" }, machines),
     );
   });
-  const hint = isSmall && h("p", { class: "quiet" }, "Each cell is a host, filled by how many replicas it has.");
+  const hint =
+    isSmall && h("p", { class: "quiet" }, "Each cell is a host. The fuller the cell, the more replicas the host has.");
   const rest = more > 0 && h("p", {}, `${number(more)} more hosts, all healthier than these.`);
   return [h("div", { class: `zones${isSmall ? " small" : ""}` }, zones), hint, rest];
 }
@@ -229,6 +238,6 @@ function shardMap({ shards, shardCounts }) {
     const attributes = { class: `shard ${levelOf(state)}`, title: label, "aria-label": label };
     return h("a", { ...attributes, href: `#/shard/${shardId}`, "data-key": `s${shardId}` }, String(shardId));
   });
-  const hint = !isAll && shards.length > 0 && h("p", { class: "quiet" }, "Only unhealthy shards, the worst first.");
+  const hint = !isAll && shards.length > 0 && h("p", { class: "quiet" }, "Showing only unhealthy shards, worst first.");
   return [h("div", { class: "shards" }, cells), hint];
 }

@@ -135,13 +135,13 @@ export function linked(text, names) {
 const STEPS = {
   create: "create the replicas",
   addNonVoting: "add as non-voting",
-  join: "start it",
+  join: "start the replica",
   catchUp: "copy the data",
   promote: "promote to voter",
-  remove: "remove the old one",
+  remove: "remove the old replica",
   addWitness: "add a witness",
   freeze: "pause the shard",
-  createChildren: "make two new shards",
+  createChildren: "create two new shards",
   handOver: "hand over the slots",
 };
 const KINDS = {
@@ -177,11 +177,11 @@ export function operation(row, { head, names }) {
       title,
       " ",
       state !== "open" && statePill(state),
-      h("small", {}, `no. ${operationId}, ${duration(took)}`),
+      h("small", {}, `operation ${operationId}, ${duration(took)}`),
     ),
     h("p", {}, linked(reason, names)),
     h("ol", { class: "steps" }, marks),
-    detail !== "" && h("p", { class: "quiet" }, state === "open" ? "Now: " : "", linked(detail, names)),
+    detail !== "" && h("p", { class: "quiet" }, state === "open" ? "Status: " : "", linked(detail, names)),
     notes.length > 0 && history(notes, { head, names }),
   );
 }
@@ -193,7 +193,7 @@ function history(notes, { head, names }) {
 
 /** Shows the newest event first. */
 export function events(list, { head, names }) {
-  if (list.length === 0) return h("p", { class: "quiet" }, "Nothing has happened yet.");
+  if (list.length === 0) return h("p", { class: "quiet" }, "No events yet.");
   const rows = [...list].reverse().map(({ sequence, wallClockMs, severity, kind, shardId, hostId, text }) => {
     const subject = hostId in names ? hostLink(hostId, names) : shardId > 0 && shardLink(shardId);
     const message = h("span", {}, subject, " ", linked(text, names));
