@@ -44,17 +44,20 @@ export const ERROR_CODES = {
   DL_ERR_INVALID_CONFIG: rejected("a configuration value is not valid", "correct the key named in the message"),
   DL_ERR_INVALID_ADDRESS: rejected(
     "an address cannot be used",
-    "give host:port; to listen, an address of this machine",
+    "use host:port; a listen address must belong to this machine",
   ),
   DL_ERR_INVALID_TARGET: rejected(
     "a target is not valid",
     "for a member: a host id or host:port that no other member uses; for a transfer: another voter",
   ),
-  DL_ERR_INVALID_SESSION: rejected("the session cannot be used for this call", "see the message for its state"),
+  DL_ERR_INVALID_SESSION: rejected(
+    "the session cannot be used for this call",
+    "see the message for the session's state",
+  ),
   DL_ERR_INVALID_OPERATION: rejected("this replica cannot do that", "ask a replica whose role allows it"),
   DL_ERR_NOT_IMPLEMENTED: rejected(
     "this process does not offer the call",
-    "check the address and the version: masters and NodeHosts offer different calls, older versions fewer",
+    "check the address and the version: masters and NodeHosts have different APIs, and older versions lack some calls",
   ),
   DL_ERR_SHARD_NOT_FOUND: rejected(
     "there is no such shard here",
@@ -67,7 +70,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_BOOTSTRAP_MISMATCH: rejected(
     "the replica was first started with other settings",
-    "restart it with no members and join false",
+    "restart the replica without initial members, and with join set to false",
   ),
   DL_ERR_SHARD_NOT_READY: busy(
     "the shard is not ready",
@@ -76,7 +79,7 @@ export const ERROR_CODES = {
   DL_ERR_SHARD_NOT_STOPPED: rejected("the replica still runs", "stop it first"),
   DL_ERR_SHARD_CLOSED: unknown(
     "the replica stopped before the result was known",
-    "read to learn what happened, then retry",
+    "read the state to check whether the request took effect, then retry",
   ),
   DL_ERR_REPLICA_REMOVED: rejected("this replica id was removed from the shard", "use a new replica id"),
   DL_ERR_REPLICA_SUPERSEDED: rejected(
@@ -85,36 +88,42 @@ export const ERROR_CODES = {
   ),
   DL_ERR_REPLICA_FENCED: rejected(
     "this replica is fenced after a failure",
-    "correct what `fault` in its report names and start it again; replace it if it fails again",
+    "fix the cause shown in the replica's `fault`, and restart the replica; replace it if it fails again",
   ),
   DL_ERR_REJECTED: rejected("the request was refused", "see the reason in the message"),
   DL_ERR_DROPPED: busy("the request was certainly not appended", "retry"),
   DL_ERR_SYSTEM_BUSY: busy("a queue or window is full", "retry later with a delay"),
   DL_ERR_PAYLOAD_TOO_BIG: rejected("the payload is larger than the limit", "send smaller payloads"),
-  DL_ERR_TIMEOUT: unknown("no answer in time", "read to learn what happened, then retry"),
-  DL_ERR_CANCELED: unknown("canceled by the caller", "read to learn what happened"),
-  DL_ERR_ABORTED: rejected("canceled before it was appended", "nothing happened"),
+  DL_ERR_TIMEOUT: unknown("no answer in time", "read the state to check whether the request took effect, then retry"),
+  DL_ERR_CANCELED: unknown("canceled by the caller", "read the state to check whether the request took effect"),
+  DL_ERR_ABORTED: rejected(
+    "canceled before it was appended",
+    "send the request again if you still need it; it had no effect",
+  ),
   DL_ERR_CLOSED: unknown("the NodeHost or client is closed", "open it again"),
   DL_ERR_SESSION_NOT_FOUND: rejected(
     "the session is not open: never registered, closed, expired, or evicted by others",
-    "open another; read first if an earlier attempt of this series ended unknown",
+    "open a new session; if an earlier attempt had the outcome unknown, first check whether it took effect",
   ),
   DL_ERR_SESSION_STALE: rejected(
     "the client has already confirmed the result of this series",
-    "use the next series; read first if an earlier attempt ended unknown",
+    "use the next series id; if an earlier attempt had the outcome unknown, first check whether it took effect",
   ),
   DL_ERR_SESSION_RESULT_LOST: {
     outcome: "applied",
     retryable: false,
     text: "applied, but its result was lost in a crash",
-    try: "read the state",
+    try: "read the state instead of repeating the command",
   } as CodeFacts,
-  DL_ERR_NO_SNAPSHOT: rejected("there is nothing new to snapshot", "write first"),
+  DL_ERR_NO_SNAPSHOT: rejected("there is nothing new to snapshot", "request a snapshot after the next write"),
   DL_ERR_OUT_OF_RANGE: rejected(
     "this log has already removed the entries",
     "continue from a snapshot, or from the first index named in the message",
   ),
-  DL_ERR_CONFIG_CHANGE_PENDING: busy("another membership change is in progress", "retry when it is applied"),
+  DL_ERR_CONFIG_CHANGE_PENDING: busy(
+    "another membership change is in progress",
+    "retry when that change has been applied",
+  ),
   DL_ERR_NOT_CAUGHT_UP: busy(
     "the non-voting member is silent or too far behind to become a voter",
     "wait until it has caught up, then retry",
@@ -126,16 +135,16 @@ export const ERROR_CODES = {
   ),
   DL_ERR_COMMAND_FAILED: rejected(
     "the call failed and changed nothing",
-    "correct the object's module; if the message ends with an id, drumline object errors and the host's log have the stack under it",
+    "fix the object's code; if the message ends with an id, use it to find the stack trace in drumline object errors or the host's log",
   ),
   DL_ERR_NOT_AUTHORIZED: rejected(
     "the object does not allow this caller",
-    "call under a name that the object's authorize accepts; an internal command accepts no caller",
+    "use a caller that the object's authorize function accepts; clients cannot call internal commands",
   ),
   DL_ERR_NOT_LOGGED_IN: rejected("the web server does not know the user of this page", "log in, then connect again"),
   DL_ERR_CALL_EXPIRED: rejected(
     "the call arrived after its latest time",
-    "call again; read first if an earlier attempt of this call ended unknown",
+    "call again; if an earlier attempt had the outcome unknown, first check whether it took effect",
   ),
   DL_ERR_INDEX_NOT_READY: rejected(
     "the index is not filled yet",
@@ -143,11 +152,11 @@ export const ERROR_CODES = {
   ),
   DL_ERR_OBJECT_REPLACED: rejected(
     "the collection is not the one whose rows were read before",
-    "discard the rows that were read, and follow again without after",
+    "discard the rows that were read, and follow again without the `after` option",
   ),
   DL_ERR_CALL_ID_REUSED: rejected(
     "the call id or idempotency key was already used for another call",
-    "use a new one for each command, and repeat a command only with the same arguments",
+    "use a new id or key for each command, and repeat a command only with the same arguments",
   ),
   DL_ERR_APP_INVALID: rejected(
     "the app module does not have the required form",
@@ -160,7 +169,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_ALREADY_BOOTSTRAPPED: rejected(
     "the deployment already has masters",
-    "add this one: drumline master add; if all are permanently lost: drumline master recover",
+    "add this master with drumline master add; if all masters are permanently lost, use drumline master recover",
   ),
   DL_ERR_HOST_MISMATCH: rejected(
     "the directory belongs to another host",
@@ -184,7 +193,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_LOGDB_CORRUPT: rejected(
     "data on disk is damaged",
-    "let the masters replace the replicas named; if no replica is sound, restore a backup",
+    "let the masters replace the damaged replicas; if no replica is healthy, restore a backup",
   ),
   DL_ERR_MACHINE_AHEAD: rejected(
     "an on-disk state machine has entries that its log does not have",
@@ -192,7 +201,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_MACHINE_BEHIND: rejected(
     "an on-disk state machine lost synced entries, which the log has already removed",
-    "its sync does not work, or its directory is an older copy; let the master replace the replica",
+    "the state machine's sync is not durable, or its directory is an older copy; let the master replace the replica",
   ),
   DL_ERR_DISK_FULL: busy("the disk is full", "free disk space; the host resumes automatically"),
   DL_ERR_HEAP_FULL: rejected(
@@ -203,13 +212,19 @@ export const ERROR_CODES = {
     "the disk failed or refused access",
     "check the disk and the permissions of this user; restart the host if it has stopped",
   ),
-  DL_ERR_VERSION: rejected("a format or protocol of another version", "run a version that reads it"),
+  DL_ERR_VERSION: rejected(
+    "a format or protocol of another version",
+    "run a version of Drumline that supports this format or protocol",
+  ),
   DL_ERR_MALFORMED: rejected(
     "a message or file does not have the required form",
-    "see the message; the error is in the sender",
+    "see the message, and check the program that sent or wrote the data",
   ),
   DL_ERR_UNREACHABLE: unknown("the other process cannot be reached", "check the address, and that the process runs"),
-  DL_ERR_BUS_LOST: unknown("the message bus dropped the message", "the sender retries it if that is safe"),
+  DL_ERR_BUS_LOST: unknown(
+    "the message bus dropped the message",
+    "check NATS if this persists; the sender retries automatically when that is safe",
+  ),
   DL_ERR_WITNESS: busy("this replica is a witness, which has no data", "ask another member of the shard"),
   DL_ERR_NOT_LEADER: busy("this replica or master is not the leader", "ask the leader named in the message"),
   DL_ERR_NOT_PLACEABLE: rejected("there are not enough suitable hosts", "add hosts or ask for fewer replicas"),
@@ -236,7 +251,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_FENCED: rejected(
     "the request is from an older master, start or membership",
-    "nothing; a newer request replaces it",
+    "no action is needed; a newer request replaces this one",
   ),
   DL_ERR_TLS: rejected(
     "no TLS connection is possible between the two sides",
@@ -246,16 +261,22 @@ export const ERROR_CODES = {
     "the caller does not have the required role",
     "use a certificate or a token with the role named in the message",
   ),
-  DL_ERR_CHANGED_MEANWHILE: rejected("the state has changed since it was read", "read it again, then decide"),
+  DL_ERR_CHANGED_MEANWHILE: rejected(
+    "the state has changed since it was read",
+    "read the current state, and retry if the change still applies",
+  ),
   DL_ERR_HOLDS_LESS: rejected(
     "another survivor of the shard has more entries",
     "use the survivor named in the message",
   ),
   DL_ERR_INTERNAL: unknown("a bug in the process that replied", "report it with that process's log"),
-  DL_ERR_BACKUP_DAMAGED: rejected("the backup is damaged or incomplete", "use another one; see drumline backup list"),
+  DL_ERR_BACKUP_DAMAGED: rejected(
+    "the backup is damaged or incomplete",
+    "use another backup; see drumline backup list",
+  ),
   DL_ERR_ARCHIVE_DAMAGED: rejected(
     "the archive is damaged or incomplete",
-    "take the file from a copy of the archive, or export another time",
+    "restore the file from a copy of the archive, or export a different point in time",
   ),
   DL_ERR_FILE_EXISTS: rejected("the file exists and would be overwritten", "move it away, or use another path"),
   DL_ERR_NO_CHANGE_LOG: rejected(
@@ -264,7 +285,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_CURSOR_EXPIRED: rejected(
     "the change feed cannot continue from this cursor",
-    "empty the mirror, and start again without after; for a reader that was away too long, make the change log larger",
+    "clear the data built from the feed, and start again without `after`; if the reader fell too far behind, enlarge the change log",
   ),
 } as const satisfies Record<string, CodeFacts>;
 

@@ -14,17 +14,22 @@ const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 
 const HEAD = `# Error codes
 
-Every failure that a caller, an operator or a peer can meet has one code. This table is generated from
-\`shared/errors.ts\` by \`node deploy/build/gen-errors.mjs\` (after \`npm run build\`); a tidy test compares the two.
+Every Drumline error has one of the codes below. This page is generated from \`shared/errors.ts\` by \`npm run docs\`.
 
-- **outcome** says what is known of the request. \`rejected\`: it certainly had no effect. \`unknown\`: it may have had
-  one, or may still have one. \`applied\`: it had its effect, and its result is gone. A single error may carry another
-  outcome than its code's usual one, which is listed here: \`error.outcome\` is what counts.
-- **retry**: the same request may succeed later. After \`unknown\` a retry can apply a command twice.
+The **outcome** says whether the failed request took effect:
 
-The library throws \`OpError\` with \`code\`, \`outcome\`, \`retryable\`, \`message\` and \`hint\` (the column "try").
-The \`drumline\` command prints \`drumline: <code>: <message>\` and \`try: <hint>\`. gRPC answers carry code and
-outcome in a trailer. Tell errors apart by \`code\` and \`outcome\`: messages may be reworded, and other properties are
+- \`rejected\`: the request had no effect.
+- \`unknown\`: the request may have taken effect, or may still do so.
+- \`applied\`: the request took effect, but its result was lost.
+
+The table lists each code's usual outcome. An individual error can have a different one, so always check \`error.outcome\`.
+
+**Retry** says whether the same request may succeed later. After the outcome \`unknown\`, a retry can apply a command twice.
+For example, a deposit that fails with \`DL_ERR_TIMEOUT\` may already be in the account.
+
+The library throws an \`OpError\` with \`code\`, \`outcome\`, \`retryable\`, \`message\` and \`hint\` (the column "try").
+The \`drumline\` command prints \`drumline: <code>: <message>\` and \`try: <hint>\`. gRPC responses carry the code and the
+outcome in a trailer. Use \`code\` and \`outcome\` to distinguish errors: messages may be reworded, and other properties are
 internal.
 
 | code | outcome | retry | what happened | try |

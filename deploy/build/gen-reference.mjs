@@ -18,8 +18,7 @@ const print = flag === "--print";
 const dist = print ? resolve(from) : join(root, "dist");
 const load = (path) => import(pathToFileURL(join(dist, path)).href);
 
-const source = (what) =>
-  `Generated from ${what} by \`node deploy/build/gen-reference.mjs\`, after \`npm run build\`.\n`;
+const source = (what) => `Generated from ${what} by \`npm run docs\`.\n`;
 const cell = (text) => text.replaceAll("|", "\\|").replaceAll("\n", " ");
 const table = (head, rows) =>
   [head, ...rows]
@@ -51,12 +50,12 @@ async function configuration() {
 
 ${source("`shared/config/schema.ts`")}
 Each setting has three names, for example \`downAfter\` in \`drumline.yaml\`, \`DRUMLINE_DOWN_AFTER\` in the environment
-and \`--down-after\` on the command line. A flag wins over the environment, the environment over the file, and the file
-over the default. \`npx drumline config print\` shows every value and where it comes from.
+and \`--down-after\` on the command line. Flags take precedence over environment variables, which take precedence
+over the file. \`npx drumline config print\` shows every value and where it comes from.
 
-Durations are numbers with a unit, such as \`500ms\`, \`10s\`, \`5m\` or \`1h\`. In lists, commas separate the parts.
+Durations are numbers with a unit, such as \`500ms\`, \`10s\`, \`5m\` or \`1h\`. Separate list items with commas.
 
-\`serve\` takes the settings of all three tables. Its \`ports\` are 7500 by default.
+\`serve\` accepts the settings in all three tables. Its \`ports\` setting defaults to 7500.
 
 ## Masters and hosts
 
@@ -70,9 +69,9 @@ ${table(head, rows([...id(masters), ...only(masters, hosts)], "master"))}
 
 ${table(head, rows([...id(hosts), ...only(hosts, masters)], "nodehost"))}
 
-\`--label key=value\` adds one label to those of the environment or the file, or replaces the one with the same key.
-\`--app-module <path>\` adds one app module to \`kv\`, \`kv-disk\` and the \`apps\` there. Both may be given several
-times.
+\`--label key=value\` adds a label to those from the environment or the file, or overrides the label with that key.
+\`--app-module <path>\` loads an app module in addition to \`kv\`, \`kv-disk\` and the configured \`apps\`. Both flags can be
+repeated.
 `;
 }
 
@@ -115,25 +114,25 @@ async function commands() {
   return `# Commands
 
 ${source("`deploy/cli/program/program.ts`")}
-\`npx drumline <command> --help\` prints the same. \`serve\`, \`master\` and \`nodehost\` also take every
-[setting](configuration.md) as an option. A host is named by its id, the beginning of its id, or its Raft address; a
-shard by its id or name.
+\`npx drumline <command> --help\` prints the same text. \`serve\`, \`master\` and \`nodehost\` also take every
+[setting](configuration.md) as an option. Specify a host by its id, a prefix of its id, its name or its Raft address.
+Specify a shard by its id or name.
 
-Options of all commands:
+All commands accept these options:
 
 ${optionsOf(program).join("\n")}
 
 | exit code | meaning |
 |---|---|
-| 0 | done |
-| 1 | failed |
-| 2 | wrong arguments or settings |
+| 0 | success |
+| 1 | failure |
+| 2 | invalid arguments or settings |
 | 3 | no master or host could be reached |
-| 4 | no answer in time: the outcome is unknown |
-| 70 | a process ended because its disk failed, or its directory cannot be used any more |
+| 4 | timeout: the outcome is unknown |
+| 70 | the process exited because its disk failed or its data directory became unusable |
 
-Orders that cannot be taken back need \`--yes\`. Without it they say what would happen, change nothing, and exit 1. With
-\`--dry-run\` they do the same and exit 0. Other orders have \`--dry-run\` where it is listed.
+Irreversible commands need \`--yes\`. Without it they show what would happen, change nothing, and exit with 1. With
+\`--dry-run\` they do the same and exit with 0. Other commands support \`--dry-run\` where it is listed.
 
 ${parts.join("\n\n")}
 `;
@@ -190,44 +189,47 @@ async function metrics() {
   const head = ["metric", "kind", "meaning"];
   return `# Metrics
 
-${source("what a host and a master report")}
-Every process has them in the format of Prometheus on its third port, at \`/metrics\`, together with those of Node
-(\`nodejs_…\`, \`process_…\`). In a program, \`writeHealthMetrics()\` of a host returns them. Durations are in seconds;
-the same ones in milliseconds (\`…_ms\`) serve older dashboards.
+${source("the metrics of a host and a master")}
+Every process serves Prometheus metrics at \`/metrics\` on its HTTP port (\`ports\` + 2), including Node's own metrics
+(\`nodejs_…\`, \`process_…\`). An embedded host returns its metrics from \`writeHealthMetrics()\`. Durations are in seconds.
+Their equivalents in milliseconds (\`…_ms\`) are kept for older dashboards.
 
-The gauges \`nodejs_eventloop_lag_…\` say how late a timer was that fires every 100 ms. An idle process shows about 0. A
-block of the event loop that is shorter than 100 ms may be missed, and a longer one may seem up to 100 ms shorter.
+The gauges \`nodejs_eventloop_lag_…\` measure the delay of a timer that fires every 100 ms. An idle process shows about 0.
+An event loop stall shorter than 100 ms may be missed, and a longer stall may appear up to 100 ms shorter.
 
 ## Hosts
 
 ${table(head, rows(ofHosts))}
 
-\`drumline_directory_refused\` appears, with value 1, on a host whose data directory peers or masters refuse.
-\`drumline_bus_connected\` appears on a host with masters, and is 1 if it is connected to NATS and has all its subscriptions.
-\`drumline_certificate_expiry_timestamp_seconds\` appears on hosts and masters with TLS, and says when the process's
-certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
-\`drumline_access_files_refused\` appears there too, and is 1 while a change of the certificate files
-(\`files="certificates"\`) or of the token file (\`files="tokens"\`) is refused.
-\`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
+These metrics appear only where they apply:
+
+- \`drumline_directory_refused\` is 1 on a host whose data directory is rejected by its peers or the masters.
+- \`drumline_bus_connected\` appears on a host with masters, and is 1 if the host is connected to NATS and has all its subscriptions.
+- \`drumline_certificate_expiry_timestamp_seconds\` appears on hosts and masters with TLS, and says when the process's
+  certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
+- \`drumline_access_files_refused\` also appears with TLS, and is 1 while a change to the certificate files
+  (\`files="certificates"\`) or the token file (\`files="tokens"\`) is rejected.
+- \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
 
 ## Objects
 
-A host counts the runs of all its replicas. Its gauges cover the shards that it leads, so add them up over all hosts, or
-take the highest time or ratio. No label holds a key, and the keyspace is empty for a shard that belongs to none.
+A host's counters cover all its replicas, but its gauges cover only the shards that it leads. For a whole deployment, use
+\`sum\` over all hosts, or \`max\` for durations and ratios. Labels never contain object keys. The \`keyspace\` label is empty
+for a shard that belongs to no keyspace.
 
 ${table(head, rows(ofObjects))}
 
 ## Replicas
 
-In \`writeHealthMetrics()\` of a host that was opened with \`shardMetrics: true\`, labelled \`shardid\` and
-\`replicaid\`.
+\`writeHealthMetrics()\` includes these metrics if the host was opened with \`shardMetrics: true\`. They have the labels
+\`shardid\` and \`replicaid\`.
 
 ${table(head, rows(ofReplicas))}
 
 ## Masters
 
-What only the leading master knows is 0 at the others, so the sum over all masters is right. All masters have the
-times of backups; take the highest.
+Only the leading master knows the state of hosts, shards and operations. The other masters report 0 for those metrics, so
+use \`sum\` over all masters. Every master reports the backup timestamps, so use \`max\` for those.
 
 ${table(head, rows(recorder.rows.map((row) => ({ ...row, kind: "gauge" }))))}
 `;

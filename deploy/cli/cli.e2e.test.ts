@@ -148,7 +148,7 @@ describe("drumline: wrong use", () => {
     const [bare, shard, json] = await Promise.all([[], ["shard"], ["shard", "--json"]].map(command));
     assert.match(bare?.stderr ?? "", /^Usage: drumline \[options\] \[command\]\n[\s\S]* status/);
     assert.match(shard?.stderr ?? "", /^Usage: drumline shard [\s\S]* create/);
-    assert.deepEqual(JSON.parse(json?.stderr ?? "").error.message, "a verb is missing");
+    assert.deepEqual(JSON.parse(json?.stderr ?? "").error.message, "a subcommand is missing");
     assert.deepEqual([bare?.code, shard?.code, json?.code], [2, 2, 2]);
   });
 
@@ -374,7 +374,7 @@ describe("drumline: a deployment of processes", () => {
     const wrongPorts = [master["raftAddress"], host["apiAddress"]].map((to) => ["status", "--master", String(to)]);
     const [toRaft, toHost] = await Promise.all(wrongPorts.map(command));
     assertFails(toRaft as Ended, 3, /a Raft port \(the API is one port above\)/);
-    assertFails(toHost as Ended, 1, /does not offer the call.*\ntry: .*masters and NodeHosts offer different calls/);
+    assertFails(toHost as Ended, 1, /does not offer the call.*\ntry: .*masters and NodeHosts have different APIs/);
     for (const words of ["wait 1", "wait 2", "show 1"]) {
       const { kind, state } = await say("op", ...words.split(" "));
       assert.deepEqual([kind, state], ["create", "done"]);

@@ -78,7 +78,7 @@ export async function startHttpServer(options: HttpOptions): Promise<HttpServer>
 
 async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
   const path = (request.url ?? "").split("?")[0];
-  if (request.method !== "GET" && request.method !== "HEAD") return send(response, 405, "only GET");
+  if (request.method !== "GET" && request.method !== "HEAD") return send(response, 405, "only GET is supported");
   switch (path) {
     case "/livez":
       // Dashboards of other masters use this request to find a reachable dashboard.

@@ -77,7 +77,7 @@ export async function ensureMain(starting: Starting, address: string, shape: Mai
   const found = master.store.view().keyspaces.get(MAIN);
   if (found === undefined && file?.hadKeyspace === true) {
     const create = `drumline keyspace create ${MAIN} --app ${MAIN} --voters 1`;
-    warn(`keyspace ${MAIN} was deleted: restore it from a backup, or begin anew with ${create}`);
+    warn(`keyspace ${MAIN} was deleted: restore it from a backup, or create an empty one with ${create}`);
   } else if (found === undefined) await createMain(address, shape);
   else if (shards === "auto") await turnOnAuto(found, address, warn);
   else if (shards !== undefined) compareShards(found, shards, warn);

@@ -34,7 +34,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   };
   set("leading", "1 if this master is the leader", Number(leading));
   set("term", "Raft term of shard 0", term);
-  set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.featureLevel);
+  set("feature_level", "Active feature level of shard 0, as seen by this master", master.store.featureLevel);
   set(
     "bus_connected",
     "1 if this master is connected to NATS, and has all its subscriptions",
@@ -45,24 +45,24 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
     "1 if this master is the leader and scheduling is enabled",
     Number(view !== undefined && mayPlan(view)),
   );
-  set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
-  set("shards_unhealthy", "Shards that are not at strength", plan?.ailingShards ?? 0);
+  set("shards_healthy", "Shards that are fully replicated and healthy", plan?.healthyShards ?? 0);
+  set("shards_unhealthy", "Under-replicated or unhealthy shards", plan?.ailingShards ?? 0);
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
   const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
   set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
   const found = view && plan && shardFindings({ view, plan });
   set(
     "shards_refusing_writes",
-    "Shards that refuse writes, as a log, a disk, a heap or memory is full",
+    "Shards that reject writes because a log, disk, heap or memory is full",
     found?.shardsRefusingWrites ?? 0,
   );
   set(
     "shards_not_spread",
-    "Shards whose voters share a machine, zone or label without need",
+    "Shards whose voters share a machine, zone or label although they could be spread out",
     found?.shardsNotSpread ?? 0,
   );
   updateRoomMetrics(master, metrics, view && plan && { view, plan }, scrapes);
-  set("operations_open", "Open operations", view?.db.operations.size ?? 0);
+  set("operations_open", "Operations in progress", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
   set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
@@ -70,23 +70,27 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   set("splits_open", "Splits in progress", splits.open);
   set(
     "split_open_seconds",
-    "Age of the oldest split in progress, whose objects may wait; 0 if none",
+    "Age of the oldest split in progress, which may be pausing calls; 0 if none",
     splits.oldestMs / 1000,
   );
-  set("split_failures", "Most splits in a row that were aborted in one keyspace that should grow", splits.failures);
-  set("shards_large", "Shards of any keyspace that should be split soon, because their pause grows", splits.large);
-  set("shards_oversized", "Shards that auto does not split, because the pause would be too long", splits.oversized);
+  set("split_failures", "Highest number of consecutive aborted splits in a keyspace that should grow", splits.failures);
+  set("shards_large", "Shards that should be split soon, before the pause of a split gets too long", splits.large);
+  set(
+    "shards_oversized",
+    "Shards that are not split automatically because the pause would be too long",
+    splits.oversized,
+  );
   set("shards_retired", "Shards that were split, and only forward calls", splits.retired);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
-  set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
+  set("clock_step_seconds", "Size of a jump in the hosts' clocks that object time has not followed yet", heldMs / 1000);
   const { complete, failed } = master.backups.endedAtMs;
   set("backup_complete_timestamp_seconds", "When a master last completed a backup; 0 if never", complete / 1000);
   set("backup_failed_timestamp_seconds", "When a backup last failed; 0 if never", failed / 1000);
   const dueAtMs = master.backups.schedule?.dueAtMs ?? 0;
-  const due = "The first scheduled time whose backup has not ended; 0 if this master has no schedule";
+  const due = "Scheduled time of the earliest unfinished backup; 0 if this master has no schedule";
   set("backup_due_timestamp_seconds", due, Number.isFinite(dueAtMs) ? dueAtMs / 1000 : 0);
   const silent = view === undefined ? [] : master.members().filter(({ reachable }) => !reachable);
-  set("masters_away", "Masters that the leader does not hear", silent.length);
+  set("masters_away", "Masters that the leader cannot reach", silent.length);
   set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
   updateHostMetrics(set, view);
 }
@@ -94,21 +98,33 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
 function updateHostMetrics(set: (name: string, help: string, value: number) => void, view: PlanView | undefined): void {
   const { up, away } = hostCounts(view);
   const { failing = 0, badTargets = 0 } = view === undefined ? {} : hostFaults(view);
-  set("hosts_failing", "Hosts that keep crashing, freezing or losing their links, and lose their replicas", failing);
+  set(
+    "hosts_failing",
+    "Hosts whose replicas are replaced because they keep crashing, freezing or disconnecting",
+    failing,
+  );
   const alike = view?.detector.failingAlike?.length ?? 0;
-  set("hosts_failing_alike", "Hosts that keep failing together with many others, so that their replicas stay", alike);
-  set("hosts_bad_targets", "Hosts that are avoided because a copy to them has failed", badTargets);
+  set(
+    "hosts_failing_alike",
+    "Hosts that keep failing together with many others, so their replicas are not replaced",
+    alike,
+  );
+  set("hosts_bad_targets", "Hosts that are avoided because copying a replica to them failed", badTargets);
   const answering = [...(view?.detector.hosts.values() ?? [])].filter(({ inquiry }) => inquiry?.kind === "answered");
-  set("hosts_unheard", "Hosts that are silent on NATS, but answer on their API port", answering.length);
+  set("hosts_unheard", "Hosts that do not report over NATS, but answer on their API port", answering.length);
   set("hosts_up", "Hosts that are reporting", up);
-  set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
+  set(
+    "hosts_away",
+    "Hosts that have long stopped reporting, are unreachable for peers, or use a wrong directory",
+    away,
+  );
 }
 
 /** In a large deployment the forecast takes too long for a scrape, so a scrape shows what an earlier one began. */
 function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | undefined, scrapes: Scrapes): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
-  const help = "1 if disks or heaps have no room for a repair, or would have none after the loss of one machine";
+  const help = "1 if there is too little disk space or heap for a repair, now or after the loss of one machine";
   const short = metrics.gauge("drumline_master_room_short", help);
   const show = (room?: RoomNotes): void => {
     disks.set(room?.disk.nearlyFull ?? 0);
@@ -122,7 +138,7 @@ function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | 
     master.slicer
       .run(roomNotes(leading.view, leading.plan), "background")
       .then(show, (error: unknown) =>
-        env.logger.error({ error: errorText(error) }, "the room of the hosts could not be judged"),
+        env.logger.error({ error: errorText(error) }, "could not calculate the hosts' free capacity"),
       );
   }
 }

@@ -139,7 +139,7 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
   const listening = (["api", "admin"] as const).flatMap((name) => portOf(settings, name)?.listen ?? []);
   const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
   if (open.length === 0 || securityOf(settings) !== undefined) return;
-  warn(logger, {}, `whoever reaches ${open.join(" or ")} may do everything: there are no certificates (tlsDir)`);
+  warn(logger, {}, `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`);
 }
 
 /** Reads the id of the deployment, or founds one in a new directory. */
@@ -193,7 +193,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
   const answering = hasObjects ? await untilMainAnswers(starting) : 0;
   if (answering === 0 && options.needsObjects === true) {
-    const next = "drumline serve starts on this directory all the same, for the commands that repair it";
+    const next = "drumline serve can still start on this directory, so that you can run the commands that repair it";
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
   if (answering > 0 && options.changeLog !== undefined) await ensureChangeLog(starting, options.changeLog);

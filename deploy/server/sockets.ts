@@ -51,7 +51,7 @@ export function masterSocketOf(data: string): string {
   try {
     return socketAddress(realpathSync(path));
   } catch (error) {
-    let what = `cannot use ${path}, which only its owner may: ${errorText(error)}`;
+    let what = `cannot use ${path}, which only its owner may access: ${errorText(error)}`;
     if (systemCode(error) !== "EACCES") {
       what = existsSync(join(data, "serve.json"))
         ? `no deployment of one process runs on ${data}: start it, or give the addresses of the masters`

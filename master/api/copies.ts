@@ -89,7 +89,7 @@ function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyReques
     throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   if (firstSlots.length === 0) return { count, bounds: {} };
   if (shards !== 0 || !isKeyspace || !areFirstSlots(firstSlots))
-    throw invalid("the first slots of a keyspace must rise from 0, and take the place of its number of shards");
+    throw invalid("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
   checkSupported(db, "beginSplit");
   return { count, bounds: { firstSlots } };
 }

@@ -48,7 +48,8 @@ type Chosen = readonly HostRecord[];
 export async function setHostState(context: OrderContext, request: HostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = chosenHosts(context.view, given);
-  if (Object.keys(request.labels).length > 0) throw invalid("labels are given, expected none: a host has its own");
+  if (Object.keys(request.labels).length > 0)
+    throw invalid("labels cannot be set by this request: set them in the host's configuration");
   const { commands, plan, against } = await context.master.slicer.run(orderOf(context, request, hosts), "urgent");
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
@@ -165,7 +166,7 @@ function short(ids: readonly number[]): string {
 function againstDrain({ blocked, short: full }: DrainForecast): string {
   const texts: string[] = [];
   if (blocked.length > 0) texts.push(`${listed(blocked, "member")} could not leave`);
-  if (full.size > 0) texts.push(`the disk of ${[...full].join(", ")} would not suffice`);
+  if (full.size > 0) texts.push(`the disk of ${[...full].join(", ")} would not have enough free space`);
   return texts.join("; ");
 }
 

@@ -42,7 +42,7 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   const change = (options: object) => masters.changeKeyspace("accounts", { ...options, ...PATIENT });
   await eventually("all hosts know the change", async () => (await masters.status(PATIENT)).featureLevel >= 3);
   await assert.rejects(change({ voters: 5 }), codeIs("DL_ERR_UNSAFE", /nothing was changed: shard 1: .*; and 1 more/));
-  await assert.rejects(change({}), codeIs("DL_ERR_INVALID_ARGUMENT", /nothing to change/));
+  await assert.rejects(change({}), codeIs("DL_ERR_INVALID_ARGUMENT", /no change was specified/));
   await assert.rejects(change({ place: ["far"] }), codeIs("DL_ERR_INVALID_ARGUMENT", /rule "far"/));
   await assert.rejects(masters.changeKeyspace("b", { voters: 1, ...PATIENT }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND"));
   assert.match((await change({ voters: 1, dryRun: true })).join("\n"), /shard 4: 2 of 3 members of role voter leave/);

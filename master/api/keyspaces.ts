@@ -248,7 +248,7 @@ function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   const expected = `expected some of ${MEMBER_FIELDS.join(", ")}, shards`;
   const unknown = fields.find((field) => field !== "shards" && !MEMBER_FIELDS.some((known) => known === field));
   if (unknown !== undefined) throw invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
-  if (fields.length === 0) throw invalid(`nothing to change is named, ${expected}`);
+  if (fields.length === 0) throw invalid(`no change was specified, ${expected}`);
   const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }

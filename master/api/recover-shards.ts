@@ -77,7 +77,7 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
     return { ...summary, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
   }
   if (request.planHash !== planHash) {
-    const what = `the plan was ${JSON.stringify(request.planHash.slice(0, 64))}, it is ${planHash} now`;
+    const what = `the plan has changed: its hash was ${JSON.stringify(request.planHash.slice(0, 64))}, and is now ${planHash}`;
     throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
   }
   const reason = auditText(request);
@@ -143,7 +143,8 @@ function allLost(
       const isTold = health === "quorumLost" || found.code === "DL_ERR_UNSAFE" || !found.over;
       if (isTold) notNow.push({ shardId, text: found.text });
     } else if (recoveries.length < SHARDS_MAX) recoveries.push(found);
-    else notNow.push({ shardId, text: `in the next plan: one has at most ${SHARDS_MAX} shards` });
+    else
+      notNow.push({ shardId, text: `deferred to the next plan, because a plan covers at most ${SHARDS_MAX} shards` });
   }
   return recoveries;
 }
@@ -232,7 +233,7 @@ function shardLines({ loss, survivor }: Recovery): string[] {
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const { replicaId, hostId, logEnd, commit } = survivor;
   const open = logEnd.index - commit;
-  const counts = open === 0 ? "" : `, of which ${open} were not known to be committed and count from now on`;
+  const counts = open === 0 ? "" : `, of which ${open} were not known to be committed and now count as committed`;
   const others = loss.survivors.filter((s) => s !== survivor);
   const lines = [
     `${title}: replica ${replicaId} on ${hostId} continues alone, with entries up to ${logEnd.index}${counts}`,

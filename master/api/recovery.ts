@@ -33,7 +33,7 @@ interface ConfirmRequest extends Audit {
  */
 export function checkConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
-  const what = `masters only watch, as shard 0 was rebuilt (lineage ${masterLineage}) and may know old shards only`;
+  const what = `the masters are in observe-only mode, because shard 0 was rebuilt (lineage ${masterLineage}) and may be out of date`;
   throw new OpError("DL_ERR_REJECTED", `${what}: run drumline master recover --confirm, then try again`);
 }
 

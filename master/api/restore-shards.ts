@@ -53,7 +53,7 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
   const isUploaded = directory === "";
   if (isUploaded) checkSupported(context.view.db, "createCopy");
   else if (!SOURCE.test(path.join(directory, "shard-1"))) {
-    throw invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without blanks`);
+    throw invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`);
   }
   const why = auditText(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);

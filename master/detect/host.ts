@@ -267,7 +267,7 @@ export class TrackedHost {
     const { crashes, absences, missedMs } = this.lapses.summary(nowMs);
     const texts = [
       crashes === 0 ? "" : `crashed ${timesText(crashes)}`,
-      absences === 0 ? "" : `was missed by its peers ${timesText(absences)} (${spanText(missedMs)} in all)`,
+      absences === 0 ? "" : `was unreachable for its peers ${timesText(absences)} (${spanText(missedMs)} in total)`,
     ];
     const what = texts.filter((text) => text !== "").join(" and ");
     return what === "" ? "" : `${what} in the last ${spanText(this.#timing.lapseWindowMs)}`;

@@ -148,7 +148,7 @@ export class BootstrapGuard {
 }
 
 const NOBODY: Fence = { lineage: 0, term: 0 };
-const MOVED = "the only master has moved to its new address, and goes on by itself in a moment";
+const MOVED = "the only master has moved to its new address, and resumes automatically in a moment";
 const JOIN = "stop this one, or let them add it: drumline master add";
 const RECOVER = "if those masters are lost: drumline master recover";
 

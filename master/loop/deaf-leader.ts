@@ -36,7 +36,9 @@ export class DeafLeader {
     if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
     this.#usefulAtMs = nowMs;
     handOverToNext(store).then(
-      (to) => to !== undefined && env.logger.warn({ to }, "this master cannot hear the hosts, so another one leads"),
+      (to) =>
+        to !== undefined &&
+        env.logger.warn({ to }, "this master is not receiving the hosts' reports, so it has transferred leadership"),
       (error: unknown) => env.logger.debug({ error: errorText(error) }, "no other master took the leadership"),
     );
   }

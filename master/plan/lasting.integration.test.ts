@@ -103,7 +103,10 @@ for (const [name, fault, illMs, wellMs] of [
     // The second long freeze is the first evidence, and its replicas are replaced while it is frozen again.
     const limitMs = fault === crash ? D : 1.5 * D;
     assert.ok(runWith(world, faults, limitMs, () => !holds(world, 1)) <= limitMs);
-    assert.match(hostFaults(world.view()).lines.join(), /^host h1: .*(crashed|was missed by its peers) \d+ times/);
+    assert.match(
+      hostFaults(world.view()).lines.join(),
+      /^host h1: .*(crashed|was unreachable for its peers) \d+ times/,
+    );
     assert.doesNotMatch(hostFaults(world.view()).lines.join(), /times in a row/, "this is its first failure");
     assert.ok(runWith(world, faults, 2 * D, () => world.whole) <= 2 * D);
   });

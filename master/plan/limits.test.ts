@@ -34,7 +34,7 @@ test("the plan says how many repairs wait for which limit, and about how long al
     const note = (): string =>
       waitsText(world.lastPlan?.notDone.find(({ waits }) => /^\d+ repairs? wait/.test(waitsText(waits)))?.waits ?? []);
     assert.ok(world.runUntil(() => note() !== "", LONG_MS));
-    assert.ok(note().includes(`${named}; the time is estimated once one has ended`), note());
+    assert.ok(note().includes(`${named}; an estimate follows when the first repair has finished`), note());
     assert.ok(world.runUntil(() => note().includes("in about"), LONG_MS));
     const estimateMs = 1_000 * Number(/about (\d+) s$/.exec(note())?.[1]);
     const sinceMs = world.view().wallClockMs;

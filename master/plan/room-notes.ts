@@ -82,11 +82,11 @@ function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: re
   const { one, many } = TEXTS[resource.name];
   const waiting = plan.shards.filter(({ lacks }) => lacks?.includes(resource.name)).length;
   const shards = waiting === 1 ? "1 shard lacks" : `${waiting} shards lack`;
-  if (waiting > 0) return `no host has room ${one} for the replicas that ${shards}`;
+  if (waiting > 0) return `no host has free space ${one} for the replicas that ${shards}`;
   for (const lost of fullestMachines(ctx, resource, hosts)) {
     yield;
     if (canTakeOver(ctx, resource, lost, hosts)) continue;
-    return `if the machine of host ${lost[0]} is lost, the others have no room ${many} for its replicas`;
+    return `if the machine of host ${lost[0]} is lost, the others have no free space ${many} for its replicas`;
   }
   return undefined;
 }

@@ -39,7 +39,17 @@ function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value:
 }
 
 export function waitsText(waits: readonly Wait[]): string {
-  return waits.map(waitText).join("; ");
+  // A replica that is being copied always lags, and the progress of the transfer already says by how much.
+  const copiedId = waits.find((wait) => wait.kind === "copy")?.replicaId;
+  const isImplied = (wait: Wait): boolean =>
+    wait.kind === "memberNotLive" &&
+    wait.replicaId === copiedId &&
+    wait.condition === "running" &&
+    wait.evidence === "";
+  return waits
+    .filter((wait) => !isImplied(wait))
+    .map(waitText)
+    .join("; ");
 }
 
 const WAITS: Texts<Wait> = {
@@ -65,7 +75,7 @@ const WAITS: Texts<Wait> = {
         : `the limit of copies to one host (${max}${small}; scheduler limits --copies-per-host)`;
     const time =
       leftMs === undefined
-        ? "the time is estimated once one has ended"
+        ? "an estimate follows when the first repair has finished"
         : `at the recent pace all are done in about ${roughly(leftMs)}`;
     return `${count === 1 ? "1 repair waits" : `${count} repairs wait`} for ${what}; ${time}`;
   },
@@ -73,7 +83,7 @@ const WAITS: Texts<Wait> = {
   growth: ({ keyspace, reason, obstacle }) =>
     `keyspace ${keyspace} is not split although ${reason}: ${splitObstacleText(obstacle)}`,
   relief: ({ hostId, obstacles }) =>
-    `host ${hostId} is short of room, and keeps its replicas: ${reliefText(obstacles)}`,
+    `host ${hostId} is low on disk space or heap, and keeps its replicas: ${reliefText(obstacles)}`,
   balancing: ({ obstacle }) => balanceText(obstacle),
   moduleFailed: ({ problem }) => problem,
 
@@ -87,7 +97,7 @@ const WAITS: Texts<Wait> = {
   quorumLost:
     "fewer live or restartable voters than a quorum; unless their hosts return, only an operator may recover it",
   leaderStill: "nothing is changed while the leader applies no entries",
-  divergedLeader: "a replica whose state differs leads",
+  divergedLeader: "the leader's state differs from the other replicas",
   noLeader: ({ at }) => NO_LEADER[at],
   leaderReport: ({ hostId }) => `waiting for a report from its leader on ${hostId}`,
   inconsistent: ({ evidence }) => evidence,
@@ -125,17 +135,17 @@ const WAITS: Texts<Wait> = {
   moduleStep: ({ step }) => `the planner wants ${moduleStepText(step)}`,
 
   requestLimit: "the host is at its limit of concurrent requests",
-  copyLoading: "the copy is being restored",
-  firstElection: "until it leads",
+  copyLoading: "the new replica is loading the snapshot",
+  firstElection: "waiting for the replica to become the leader",
   refused: ({ result }) => `${result.hostId} answered ${result.code}: ${result.detail}`,
   targetSilent: ({ hostId }) => `host ${hostId} is silent`,
   targetStart: ({ hostId, awaits }) =>
     awaits === "list" ? `host ${hostId} has not listed its data yet` : "waiting for its restart",
   leaderFirst: ({ before }) => `transferring leadership ${before === "copy" ? "before the copy" : "first"}`,
-  copy: ({ match, commit, copy }) =>
+  copy: ({ hostId, match, commit, copy }) =>
     copy === undefined
-      ? `the copy, ${match} of ${commit} log entries`
-      : `the copy, ${copyText(copy.sentBytes, copy.totalBytes, copyLeftMs(copy))}`,
+      ? `copying to ${hostId}: ${match} of ${commit} log entries`
+      : `copying to ${hostId}: ${copyText(copy.sentBytes, copy.totalBytes, copyLeftMs(copy))}`,
   newcomerBehind: ({ replicaId }) => `the new replica ${replicaId} is down or has not caught up`,
   newcomerNotApplied: ({ replicaId, index }) => `the new replica ${replicaId} has not applied entry ${index} yet`,
   oldVoterUnheard: ({ replicaId, hostId }) => `checking whether replica ${replicaId} on ${hostId} still runs`,
@@ -205,10 +215,10 @@ const hostObstacleText = renderer<HostObstacle>({
   otherDataSet: "with an unregistered data set",
   notCovered: "other than the one to cover",
   busy: "at the limit of incoming repairs",
-  filling: "without room beside their incoming copies",
+  filling: "without capacity beyond their incoming transfers",
   clearing: "still hold data that is being removed",
   state: ({ name }) => (name === "Isolated" ? "unreachable for their peers" : name.toLowerCase()),
-  noRoom: ({ name }) => (name === "disk" ? "without room on the disk" : "without room in the heap"),
+  noRoom: ({ name }) => (name === "disk" ? "without enough disk space" : "without enough free heap"),
   noApp: ({ name }) => `without app ${name}`,
   otherRegion: ({ name }) => `outside region ${name}`,
   filters: ({ name }) => `without ${name}`,
@@ -288,10 +298,10 @@ const reliefObstacleText = renderer<ReliefObstacle>({
     `a shard stays, because ${by.kind === "held" ? `it is ${waitText(by)}` : `its rule is balance=${by.balance}`}`,
   window: "moves wait for the setting balanceWindow",
   repairs: REPAIRS_FIRST,
-  noPlace: "no other host has room for them in an equal spread",
+  noPlace: "no other host can take them without running out of capacity or worsening their spread",
   unknownShard: "a shard is not known to the masters",
   movedLately: "a shard was moved a short time ago",
-  notSettled: "a shard is not at full strength, or has only a witness there",
+  notSettled: "a shard is under-replicated, or has only a witness there",
   moveLimit: MOVE_LIMIT,
 });
 

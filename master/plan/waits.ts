@@ -78,7 +78,7 @@ type OperationWait =
   | Case<"targetSilent", { hostId: HostId }>
   | Case<"targetStart", { hostId: HostId; awaits: "list" | "restart" }>
   | Case<"leaderFirst", { before: "copy" | "removal" }>
-  | Case<"copy", { match: number; commit: number; copy: MemberProgress["copy"] }>
+  | Case<"copy", Replica & { match: number; commit: number; copy: MemberProgress["copy"] }>
   | Case<"newcomerBehind", { replicaId: ReplicaId }>
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>

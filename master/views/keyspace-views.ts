@@ -126,7 +126,7 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
   if (failing > 0) {
     const stopped = sumOf(failingMethods, (row) => row.stopped);
     const what = failing === 1 ? "1 task is failing" : `${failing} tasks are failing`;
-    yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after ending hosts`}`;
+    yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after crashing hosts`}`;
   }
   const newer = sumOf(figures.reports, (report) => report.newer ?? 0);
   if (newer > 0) {
@@ -150,7 +150,7 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
   const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
   if (ahead !== undefined) yield aheadText(ahead, clockStepMs);
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
-    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;
+    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${budgetText(fullest)}`;
   }
 }
 

@@ -28,7 +28,7 @@ const NAMED_MAX = 5;
 export function unreachedNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
   return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {
     const others = peers.length === 1 ? `host ${peers[0]}` : `${peers.length} other hosts`;
-    const what = `host ${hostId} reports, but messages between it and ${others} have lately not arrived`;
+    const what = `host ${hostId} reports, but messages between it and ${others} have recently been lost`;
     return `${what}: check its connections, also with large packets (MTU)`;
   });
 }

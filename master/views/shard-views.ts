@@ -149,7 +149,7 @@ export function shardFindings({ view, plan: { shards } }: Leading) {
   const lagging = shards.filter(({ lag }) => lag).map(({ shardId, lag }) => `shard ${shardId}: ${lag}`);
   const [[shardId, label] = []] = crowded;
   const which = crowded.size === 1 ? `shard ${shardId} is` : `shard ${shardId} and ${crowded.size - 1} more are`;
-  const remedy = `balancing mends that when all hosts have been healthy for a while, and another ${label} has room`;
+  const remedy = `balancing fixes this once all hosts have been healthy for a while, and another ${label} has capacity`;
   const spread = `${which} not spread: too many voters have the same ${label}; ${remedy}`;
   return {
     shardsRefusingWrites: refusing.length,

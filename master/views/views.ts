@@ -105,9 +105,11 @@ function waitingText(master: Master): string {
 
 function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, findings }: ScrubProgress): string {
   if (startedAtMs === 0) return "";
-  const differ = findings.filter((f) => f.verdict !== "unchecked").length;
+  const bad = new Set(findings.filter((f) => f.verdict !== "unchecked").map((f) => f.shardId)).size;
+  const problems = bad === 0 ? "no damage or differences reported" : `${bad} with damaged or differing replicas`;
+  const rest = checked - equal - bad;
   const when = running ? "in progress" : `ended ${new Date(endedAtMs).toISOString()}`;
-  return `${checked} of ${total} shards compared, ${equal} equal, ${differ} not; ${when}`;
+  return `${checked} of ${total} shards processed, ${problems}${rest > 0 ? `, ${rest} not fully compared` : ""}; ${when}`;
 }
 
 /** The mode of the masters in one word, with the reason if it is not "running". */
@@ -146,7 +148,7 @@ export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const badTargets = explainBadTargets(view);
   const noteOf = ({ hostId }: HostRecord): string => {
     const [why, successor] = [slow.get(hostId), successors.get(hostId)];
-    if (successor !== undefined) return `host ${successor} has taken its place, so it does not count as away`;
+    if (successor !== undefined) return `host ${successor} has taken its place, so it does not count as missing`;
     if (why !== undefined) return `slow, so its leaders are moved away: ${why}`;
     return badTargets.has(hostId) ? `avoided, because a copy to it has failed: ${badTargets.get(hostId)}` : "";
   };

@@ -118,13 +118,16 @@ export class RequestExecutor {
     const refuse = (what: string): never => {
       throw new OpError("DL_ERR_FENCED", what);
     };
-    if (fence.deploymentId !== identity.deploymentId) refuse(`deployment ${fence.deploymentId}`);
-    if (fence.hostId !== identity.hostId) refuse(`for host ${fence.hostId}`);
-    if (fence.dataSetId !== identity.dataSetId) refuse(`for data set ${fence.dataSetId}`);
-    if (fence.incarnation !== identity.incarnation.counter) refuse(`for start ${fence.incarnation}`);
-    if (env.now() - receivedMs > fence.ttlMs) refuse(`older than ${fence.ttlMs} ms`);
+    if (fence.deploymentId !== identity.deploymentId)
+      refuse(`the request is for another deployment, ${fence.deploymentId}`);
+    if (fence.hostId !== identity.hostId) refuse(`the request is for another host, ${fence.hostId}`);
+    if (fence.dataSetId !== identity.dataSetId) refuse(`the request is for another data set, ${fence.dataSetId}`);
+    if (fence.incarnation !== identity.incarnation.counter)
+      refuse(`the request is for another start of this host, ${fence.incarnation}`);
+    if (env.now() - receivedMs > fence.ttlMs) refuse(`the request expired after ${fence.ttlMs} ms`);
     const master = { lineage: fence.masterLineage, term: fence.masterTerm };
-    if (isNewer(this.#fence, master)) refuse(`master term ${master.term}, seen ${this.#fence.term}`);
+    if (isNewer(this.#fence, master))
+      refuse(`the request has master term ${master.term}, but this host has seen term ${this.#fence.term}`);
     this.#fence = master;
     if (isNewer(master, this.#durableFence)) {
       this.#fenceWrite = this.#fenceWrite.then(

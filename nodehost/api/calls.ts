@@ -154,8 +154,13 @@ export class Calls {
 
   proposeBatch(session: Session, given: readonly BytesInput[], options?: ProposalOptions): RequestState {
     const commands = inputList(given, "commands");
-    if (commands.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "an empty batch");
-    if (!session.isNoOp) throw new OpError("DL_ERR_INVALID_SESSION", "a series is one command: a batch has no session");
+    if (commands.length === 0)
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", "the batch is empty, expected at least one command");
+    if (!session.isNoOp)
+      throw new OpError(
+        "DL_ERR_INVALID_SESSION",
+        "a batch cannot use a session, because a series id covers only one command",
+      );
     return this.#propose("proposeBatch", session, commands, options);
   }
 
@@ -304,7 +309,7 @@ export class Calls {
       }
     }
     await completed(request);
-    if (answer === undefined) throw new OpError("DL_ERR_INTERNAL", "a query of the log without an answer");
+    if (answer === undefined) throw new OpError("DL_ERR_INTERNAL", "the log query returned no result");
     return answer;
   }
 
@@ -314,7 +319,10 @@ export class Calls {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `replicaId is ${String(replicaId)}, expected an integer from 1`);
     }
     if (!isSafeUint(configChangeIndex)) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `configChangeIndex is ${String(configChangeIndex)}`);
+      throw new OpError(
+        "DL_ERR_INVALID_ARGUMENT",
+        `configChangeIndex is ${String(configChangeIndex)}, expected a non-negative integer`,
+      );
     }
     if (kind !== "remove") checkTarget(target);
     const expectedConfigChangeIndex = configChangeIndex;

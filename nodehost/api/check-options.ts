@@ -92,7 +92,7 @@ export function checkOptions(options: NodeHostOptions): void {
     if (value !== undefined && typeof value !== "boolean") bad(name, value, "true or false");
   }
   const region: unknown = options.region;
-  if (region !== undefined && typeof region !== "string") bad("region", region, "a text");
+  if (region !== undefined && typeof region !== "string") bad("region", region, "a string");
   checkLabels(options.labels);
   checkApps(options.apps);
   checkGiven(options);
@@ -154,7 +154,7 @@ function checkNumbers({ deploymentId, rttMs, limits }: NodeHostOptions): void {
 function checkLabels(labels: unknown): void {
   if (labels === undefined) return;
   const areTexts = isObject(labels) && !Array.isArray(labels) && Object.values(labels).every(isText);
-  if (!areTexts) bad("labels", labels, "an object of texts");
+  if (!areTexts) bad("labels", labels, "an object with string values");
 }
 
 function checkApps(apps: unknown): void {

@@ -53,7 +53,7 @@ export class CrashCheck {
     this.#env.logger.info({ shardId, replicaId }, "checking the data of the replica after a crash");
     const { kind } = await this.#reader.read(replica);
     if (kind === "sound")
-      this.#env.logger.info({ shardId, replicaId }, "the data of the replica is sound after the crash");
+      this.#env.logger.info({ shardId, replicaId }, "the replica's data passed its check after the crash");
     if (!this.#needsCheck(replica)) return;
     const retry = this.#env.timers.after(RETRY_MS, () => {
       this.#retries.delete(retry);

@@ -43,11 +43,11 @@ export class DataCheck {
   constructor(parts: DataCheckParts) {
     this.#parts = parts;
     const { metrics } = parts.env;
-    const interval = metrics.gauge("drumline_data_check_interval_seconds", "Interval of the check of data; 0 if off");
+    const interval = metrics.gauge("drumline_data_check_interval_seconds", "Interval between data checks; 0 if off");
     interval.set(parts.intervalMs / 1_000);
     this.#completed = metrics.gauge(
       "drumline_data_check_completed_timestamp_seconds",
-      "When the last check of the data of all replicas ended; 0 before the first",
+      "When the last data check of all replicas finished; 0 before the first",
     );
     this.#completed.set(0);
     this.#running = parts.intervalMs === 0 ? Promise.resolve() : this.#run();

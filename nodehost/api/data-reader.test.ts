@@ -35,7 +35,7 @@ test("the only replica of a shard reports its damage, and serves what it can rea
   assert.equal(flipBitIn(file, "a cold value"), 1);
   const trouble = await eventually("the damage is found", () => host.getShardInfo(SHARD).trouble);
   assert.deepEqual([trouble.kind, trouble.servesOn], ["damaged", true]);
-  assert.match(trouble.damage ?? "", /data\.mdb: .* key "cold" does not have its checksum/);
+  assert.match(trouble.damage ?? "", /data\.mdb: .* key "cold" fails its checksum/);
   assert.match(host.writeHealthMetrics(), /^drumline_replicas_damaged 1$/m);
   await hosts.put(0, "warm", "new");
   assert.equal(await hosts.get(0, "warm"), "new");

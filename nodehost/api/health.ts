@@ -48,7 +48,11 @@ export class Health {
     const damaged = sum(({ rsm }) => Number(rsm.damage !== undefined));
     this.#set("drumline_replicas_damaged", "Replicas whose state machines have damaged data", damaged);
     const unchecked = sum(({ rsm }) => Number(rsm.isUnchecked === true));
-    this.#set("drumline_replicas_unchecked", "Replicas on disk whose check after a crash has not ended", unchecked);
+    this.#set(
+      "drumline_replicas_unchecked",
+      "On-disk replicas whose data is still being checked after a crash",
+      unchecked,
+    );
     const causes = replicas.map(({ refusal }) => refusal?.cause);
     for (const cause of REFUSAL_CAUSES) {
       const count = causes.filter((one) => one === cause).length;

@@ -133,7 +133,7 @@ export async function planImport(files: Files, crc32: Crc32, options: ImportedRe
     if (target.trim() === "") throw invalid(`replica ${id} has no target`);
   }
   const targets = new Set([...members.values()].map((target) => target.trim().toLowerCase()));
-  if (targets.size !== members.size) throw invalid("two members have one target");
+  if (targets.size !== members.size) throw invalid("two members have the same target");
   const after: Membership = {
     lineage: Math.max(before.lineage + 1, options.lineage ?? 0),
     configChangeIndex: before.configChangeIndex,

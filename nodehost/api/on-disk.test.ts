@@ -302,7 +302,7 @@ test("a machine with another replica's state does not run and is reported as dam
       .getNodeHostInfo()
       .clusterInfo.find((info) => info.shardId === SHARD)?.fault;
   assert.match(faultOf(behind) ?? "", /^damaged: .*lost synced entries.*it is at 0/);
-  assert.match(faultOf(ahead) ?? "", /^damaged: .*does not have.*it is at 1000/);
+  assert.match(faultOf(ahead) ?? "", /^damaged: .*does not have.*is at index 1000/);
   assert.equal(faultOf(other), "");
   const again = cluster.host(behind).startApp(new Map(), false, rig.app(behind), { shardId: SHARD, replicaId: 1 });
   await assert.rejects(world.until(again), { code: "DL_ERR_MACHINE_BEHIND" });

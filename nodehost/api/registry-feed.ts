@@ -128,7 +128,10 @@ export class RegistryFeed {
       const page = await readPage(afterShardId);
       this.#table.take(page);
       if (page.nextShardId === 0) break;
-      if (page.nextShardId <= afterShardId) throw new MalformedError(`page ${page.nextShardId} after ${afterShardId}`);
+      if (page.nextShardId <= afterShardId)
+        throw new MalformedError(
+          `registry pages are out of order: shard ${page.nextShardId} follows shard ${afterShardId}`,
+        );
       afterShardId = page.nextShardId;
     }
     this.#table.complete();

@@ -80,7 +80,7 @@ test("callers of a host: accepted by certificate or token, or refused with the r
 test("TLS on one side of the gRPC API only is reported, and nothing was sent", async (t) => {
   const secure = await open(t, { mutualTls });
   const plain = await open(t, {});
-  assert.match(await saidTo(t, secure, {}, look), /^rejected DL_ERR_UNREACHABLE .*as one that speaks TLS does/);
+  assert.match(await saidTo(t, secure, {}, look), /^rejected DL_ERR_UNREACHABLE .*it may require TLS/);
   assert.match(await saidTo(t, plain, { tls: mutualTls }, look), /^rejected DL_ERR_UNREACHABLE .*does not speak TLS/);
 });
 

@@ -54,7 +54,8 @@ export class Session implements SessionState {
 
   /** A session that the shard does not know yet. `proposeSession` opens it. */
   static prepared(shardId: ShardId, clientId: string): Session {
-    if (!isClientId(clientId)) throw invalidSession(`client id ${JSON.stringify(clientId)}`);
+    if (!isClientId(clientId))
+      throw invalidSession(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
     return new Session(shardId, clientId, "register");
   }
 
@@ -64,7 +65,9 @@ export class Session implements SessionState {
     if (!isClientId(clientId))
       throw invalidSession(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
     if (!isSafeUint(seriesId) || seriesId <= SERIES_NONE || seriesId > SERIES_MAX || respondedTo !== seriesId - 1) {
-      throw invalidSession(`series ${seriesId} responded to ${respondedTo}, expected a series and the one before it`);
+      throw invalidSession(
+        `seriesId is ${seriesId} and respondedTo is ${respondedTo}, expected a valid seriesId and respondedTo = seriesId - 1`,
+      );
     }
     const session = new Session(shardId, clientId, "propose");
     session.#seriesId = seriesId;
@@ -138,7 +141,7 @@ export class Session implements SessionState {
   /** @internal Begins to open or close the session. */
   beginTransition(): void {
     if (this.#phase !== "register" && this.#phase !== "unregister") throw this.#misused("opened or closed");
-    if (this.#inFlight) throw invalidSession("a request of it is in flight");
+    if (this.#inFlight) throw invalidSession("another request of this session is in flight");
     this.#inFlight = true;
   }
 

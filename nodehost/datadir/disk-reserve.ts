@@ -70,7 +70,7 @@ export class DiskReserve {
 
   constructor(parts: ReserveParts) {
     this.#parts = parts;
-    const help = "Bytes left of the reserve on which a host with a full disk starts and deletes";
+    const help = "Bytes left in the disk reserve, which lets a host with a full disk start and delete data";
     this.#gauge = parts.env.metrics.gauge("drumline_disk_reserve_bytes", help);
   }
 

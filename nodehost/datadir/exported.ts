@@ -113,7 +113,7 @@ function checked(parsed: unknown, file: string): ExportDescription {
   const text = (name: string): string => {
     const value = fields.get(name);
     if (typeof value === "string") return value;
-    throw bad(`${name} is not a text`);
+    throw bad(`${name} is not a string`);
   };
   const kind = text("kind");
   if (!isKind(kind)) throw bad(`kind is ${kind}, expected one of ${KINDS.join(", ")}`);

@@ -35,7 +35,10 @@ export class AbandonedMachines {
       timer = timers.after(isStalled ? replica.electionTimeoutMs : LIMITS.slowMachineMs, () => resolve(true));
     });
     if (!(await Promise.race([closed.then(() => false), isOverdue]).finally(() => timer?.cancel()))) return;
-    logger.warn({ shardId, replicaId }, "the state machine does not end its update: the replica stops without it");
+    logger.warn(
+      { shardId, replicaId },
+      "the state machine's update does not return: stopping the replica without waiting for it",
+    );
     const ended = closed.catch((error: unknown) => {
       logger.warn({ shardId, replicaId, error: errorText(error) }, "an abandoned state machine could not be closed");
     });

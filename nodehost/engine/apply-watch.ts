@@ -159,7 +159,7 @@ export class ApplyWatch {
       lasts,
       successors,
       stepsDown: false,
-      what: this.isOpening ? "is on a host that still starts" : "is not checked yet after a crash",
+      what: this.isOpening ? "is on a host that is still starting" : "is not checked yet after a crash",
     });
   }
 
@@ -180,7 +180,9 @@ export class ApplyWatch {
         damage: damage.what,
         servesOn,
       });
-      const what = servesOn ? "serves on, because no other voter is sound" : "serves no more calls, and only votes";
+      const what = servesOn
+        ? "keeps serving, because no other voter is healthy"
+        : "serves no more calls, and only votes";
       this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
     } else if (isHalted) {
       // It may have halted after it yielded. That ends the requests which still wait for it.

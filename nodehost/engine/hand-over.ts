@@ -92,7 +92,8 @@ export class Handovers {
     tried.add(target);
     attempts.triedMs = nowMs;
     replica.ready();
-    if (cause === undefined) this.#logger.debug({ shardId, target }, "no room for entries: leadership is handed over");
+    if (cause === undefined)
+      this.#logger.debug({ shardId, target }, "no free space for log entries: leadership is handed over");
     else
       this.#logger.warn(
         { shardId, target },

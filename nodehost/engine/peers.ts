@@ -103,7 +103,7 @@ export class Peers {
         } else if (message.type === HostMessageType.ApplyResp) this.#options.applying.onAnswer(replica, message);
         else if (!this.#peerDataDirs.admits(from, message)) continue;
         else if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
-        else this.#options.ports.logger.warn({ from: from.hostId }, "a proposal that cannot be expanded is dropped");
+        else this.#options.ports.logger.warn({ from: from.hostId }, "dropped a proposal that cannot be decompressed");
       }
     }
   }

@@ -116,7 +116,10 @@ async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prep
     throw new OpError("DL_ERR_DATA_LOST", what);
   }
   if (spec.join && spec.initialMembers.size > 0) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name}: join with ${spec.initialMembers.size} initial members`);
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `${name}: join cannot be combined with initial members, but ${spec.initialMembers.size} were given`,
+    );
   }
   if (!spec.join && spec.initialMembers.size === 0) throw new OpError("DL_ERR_SHARD_NOT_BOOTSTRAPPED", name);
   if (!spec.join && spec.kind === "witness") {
@@ -255,7 +258,7 @@ function checkInitialMembers(spec: StartSpec, name: string): void {
   }
   const targets = new Set([...initialMembers.values()].map((t) => t.trim().toLowerCase()));
   if (targets.size !== initialMembers.size) {
-    throw new OpError("DL_ERR_INVALID_TARGET", `${name}: two initial members have one target`);
+    throw new OpError("DL_ERR_INVALID_TARGET", `${name}: two initial members have the same target`);
   }
 }
 
@@ -270,7 +273,10 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
     spec.initialMembers.size === record.initial.voters.size &&
     [...spec.initialMembers].every(([id, target]) => record.initial.voters.get(id) === target);
   if (!same)
-    throw new OpError("DL_ERR_BOOTSTRAP_MISMATCH", `${name}: other initial members or join than at first start`);
+    throw new OpError(
+      "DL_ERR_BOOTSTRAP_MISMATCH",
+      `${name}: the initial members or the join flag differ from the first start`,
+    );
 }
 
 /**

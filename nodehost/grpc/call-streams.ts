@@ -391,7 +391,9 @@ class CallStream implements BlockStream {
 const NOTHING = new Uint8Array(0);
 
 function notImplemented(): OpError {
-  return new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+  return new OpError("DL_ERR_NOT_IMPLEMENTED", "this kind of call needs a newer version on the host", {
+    outcome: "rejected",
+  });
 }
 
 function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: AnswerSent): number {

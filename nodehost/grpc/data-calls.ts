@@ -225,7 +225,7 @@ function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
   if (isBytes(answer) || typeof answer === "string") {
     return { data: inputBytes(answer, "what the app's lookup answers"), found: true };
   }
-  throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a text, or nothing");
+  throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a string, or nothing");
 }
 
 function resultToWire(result: Result, index: number): { value: number; data: Uint8Array; index: number } {

@@ -78,7 +78,7 @@ export class Forwarder {
     this.#order = new HostOrder(options.network?.env ?? REAL_CLIENT_ENV);
     this.#forwarded = options.metrics?.counter(
       "drumline_forwarded_calls_total",
-      "Calls and watches that another host answered, because their client did not or could not call that host",
+      "Calls and watches forwarded to another host, which the client did not or could not call directly",
     );
   }
 
@@ -129,8 +129,12 @@ export class Forwarder {
   ): Promise<AnswerSent | undefined> {
     const { now, hostId, registry } = this.#options;
     const request = objectCall ?? objectList;
-    if (!request) throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
-    if (metadata.get(FORWARDED).length > 0) throw new OpError("DL_ERR_INVALID_OPERATION", "a call is forwarded once");
+    if (!request)
+      throw new OpError("DL_ERR_NOT_IMPLEMENTED", "this kind of call needs a newer version on the host", {
+        outcome: "rejected",
+      });
+    if (metadata.get(FORWARDED).length > 0)
+      throw new OpError("DL_ERR_INVALID_OPERATION", "the call was already forwarded, and cannot be forwarded again");
     const shardId = request.shardId ?? 0;
     const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
     // The margin lets this host name a silent one before the caller gives up.
@@ -155,7 +159,9 @@ export class Forwarder {
       return answer;
     } catch (error) {
       if (!(error instanceof SilenceError)) throw error;
-      throw new OpError("DL_ERR_UNREACHABLE", `${address} fell silent with a forwarded call`, { outcome: "unknown" });
+      throw new OpError("DL_ERR_UNREACHABLE", `${address} stopped responding during a forwarded call`, {
+        outcome: "unknown",
+      });
     }
   }
 

@@ -215,7 +215,7 @@ function ofUser<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: 
   demandRole(metadata, "web", BROWSER_CALL);
   const type = typeForBrowser(call.type) ?? call.type;
   if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
-    throw invalid("a call for a page needs a caller, and an object or a collection");
+    throw invalid("a browser client's call needs a caller, and an object or a collection");
   }
   const isOfPage = call.isFromServer !== true;
   return { ...call, type, needsSchema: isOfPage || call.needsSchema, needsAuthorize: isOfPage };

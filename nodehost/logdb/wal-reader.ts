@@ -100,7 +100,7 @@ async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: 
   try {
     if (handle === undefined) throw new Error("the file is missing");
     const count = await handle.read(target, head.offset);
-    if (count < target.length) throw new Error(`${count} of ${target.length} bytes`);
+    if (count < target.length) throw new Error(`short read of a log segment: got ${count} of ${target.length} bytes`);
   } catch (cause) {
     if (span.some((range) => !replica.log.holds(range))) throw new MovedError();
     const what = `${nameOf(replica)}: ${head.segment.fileName} cannot be read at offset ${head.offset}`;
@@ -128,7 +128,8 @@ function check(bytes: Uint8Array, stored: Stored, crc32: Crc32): EntryBlock {
   try {
     const block = openBlock(bytes, replica.shardId, crc32);
     const fits = block.term === range.term && block.first <= clip.first && block.last >= clip.last;
-    if (!fits) throw new MalformedError(`holds [${block.first}, ${block.last}] of term ${block.term}`);
+    if (!fits)
+      throw new MalformedError(`unexpected block with entries [${block.first}, ${block.last}] of term ${block.term}`);
     return block.clip(clip.first, clip.last);
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;

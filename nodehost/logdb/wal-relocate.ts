@@ -232,10 +232,11 @@ export class Relocator {
     const bytes = new Uint8Array(range.length);
     try {
       const count = await range.segment.handle?.read(bytes, range.offset);
-      if (count !== bytes.length) throw new MalformedError(`${count ?? 0} of ${bytes.length} bytes`);
+      if (count !== bytes.length)
+        throw new MalformedError(`short read of a log segment: got ${count ?? 0} of ${bytes.length} bytes`);
       const block = openBlock(bytes, replica.shardId, this.#ports.env.crc32);
       if (block.term !== range.term || block.first > range.first || block.last < range.last) {
-        throw new MalformedError(`holds [${block.first}, ${block.last}] of term ${block.term}`);
+        throw new MalformedError(`unexpected block with entries [${block.first}, ${block.last}] of term ${block.term}`);
       }
       return bytes;
     } catch (error) {

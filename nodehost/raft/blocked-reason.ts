@@ -52,7 +52,7 @@ export function blockedReasonText(status: Pick<RaftStatus, "blockedReason" | "la
   if (blockedReason === undefined) return "";
   const { by } = blockedReason;
   if (blockedReason.kind === "wrongKind")
-    return `leader ${by} takes this replica for a witness and it is none, or conversely`;
+    return `leader ${by} and this replica disagree on whether this replica is a witness`;
   const there = `its log ends at index ${blockedReason.lastIndex} of term ${blockedReason.lastTerm}`;
   const here = `this one at ${last} of term ${lastTerm}`;
   return `replica ${by} refuses its vote, ${there}, ${here}: a voter that holds those entries must return`;

@@ -237,7 +237,10 @@ test("blocks and snapshots of the wrong kind are counted and change nothing", ()
     const { raft } = net.node(to);
     assert.equal(raft.last, last, `of replica ${to}`);
     assert.equal(inspect(raft).counters.malformed, 1);
-    assert.match(blockedReasonText(raft.status()), /leader 1 takes this replica for a witness/);
+    assert.match(
+      blockedReasonText(raft.status()),
+      /leader 1 and this replica disagree on whether this replica is a witness/,
+    );
     const snapshot = {
       shardId: SHARD,
       replicaId: 1,

@@ -74,9 +74,10 @@ export class DiskProgress {
 export function checkOpened(index: Index, found: FoundBeside): void {
   const { last, snapshot } = found;
   if (!Number.isSafeInteger(index) || index < 0) {
-    throw new OpError("DL_ERR_MACHINE_AHEAD", `open answered ${String(index)}, expected a log index`);
+    throw new OpError("DL_ERR_MACHINE_AHEAD", `open returned ${String(index)}, expected a log index`);
   }
-  if (index > last) throw new OpError("DL_ERR_MACHINE_AHEAD", `it is at ${index}, the log ends at ${last}`);
+  if (index > last)
+    throw new OpError("DL_ERR_MACHINE_AHEAD", `the state machine is at index ${index}, but the log ends at ${last}`);
   if (snapshot === undefined) return;
   const { machineIndex, shrunk } = snapshot;
   if (index < machineIndex && shrunk) {

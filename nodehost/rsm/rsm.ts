@@ -422,7 +422,7 @@ export class Rsm implements ReplicaStateMachine {
       if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
       // The machine's state is ahead of the applied membership and sessions, so they would not match in a snapshot.
-      if (this.#behindDisk) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being walked through");
+      if (this.#behindDisk) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
       const header = { ...this.#newHeader(), disk: this.#diskFacts(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;

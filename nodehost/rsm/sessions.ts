@@ -171,7 +171,8 @@ export class SessionTable implements SessionAges {
     if (encoded.length > 0) {
       const r = new ByteReader(encoded);
       const count = r.u32();
-      if (count === 0 || count * SESSION_BYTES > r.remaining) throw new MalformedError(`${count} sessions do not fit`);
+      if (count === 0 || count * SESSION_BYTES > r.remaining)
+        throw new MalformedError(`invalid session count ${count} in a snapshot`);
       for (let i = 0; i < count; i++) {
         const session = readSession(r, this.#limits.resultsMayBeLost);
         if (sessions.has(session.clientId)) throw new MalformedError(`session ${session.clientId} is there twice`);
@@ -275,7 +276,9 @@ function readSession(r: ByteReader, mayBeLost: boolean): Session {
   for (let i = 0; i < count; i++) {
     const series = r.u64();
     if (series <= session.respondedTo || session.results.has(series)) {
-      throw new MalformedError(`session ${clientId}: result of series ${series} cannot be`);
+      throw new MalformedError(
+        `session ${clientId}: the result of series ${series} is duplicated or already confirmed`,
+      );
     }
     const result = readResult(r);
     if (result === undefined && !mayBeLost) throw new MalformedError(`session ${clientId}: a result is lost`);
@@ -297,7 +300,7 @@ function writeResult(w: ByteWriter, result: Result | undefined): void {
 
 function readResult(r: ByteReader): Result | undefined {
   const flags = r.u8();
-  if (flags > FLAG_LOST) throw new MalformedError(`a session's result has flags ${flags}`);
+  if (flags > FLAG_LOST) throw new MalformedError(`a session's result has invalid flags ${flags}`);
   const size = r.u64();
   if (flags === FLAG_LOST) return undefined;
   const value = flags & FLAG_NEGATIVE ? -size : size;

@@ -148,7 +148,7 @@ test("a stream that ends early, continues too long, or has another file is refus
   const refused = (bytes: Uint8Array, what: RegExp, sizeBytes = bytes.length): Promise<void> =>
     assert.rejects(store.receive(replica, { ...meta, sizeBytes }, inChunks(bytes, 10_000)), what);
   await refused(stream.subarray(0, -1), /ends 1 bytes before its external file does/);
-  await refused(Buffer.concat([stream, Uint8Array.of(1)]), /goes on behind its last external file/);
+  await refused(Buffer.concat([stream, Uint8Array.of(1)]), /has extra bytes after its last external file/);
   await refused(stream, /longer than the/, stream.length - 1);
   const other = Buffer.from(stream);
   other[other.length - 5] = 0;

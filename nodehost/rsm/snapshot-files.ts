@@ -56,12 +56,13 @@ export function encodeFilesBlock(
 export function decodeFiles(payload: Uint8Array): ExternalFile[] {
   const r = new ByteReader(payload);
   const count = r.u32();
-  if (count < 1 || count > LIMITS.snapshotFilesMax) throw new MalformedError(`${count} external files`);
+  if (count < 1 || count > LIMITS.snapshotFilesMax)
+    throw new MalformedError(`invalid number of external files: ${count}`);
   const files: ExternalFile[] = [];
   for (let i = 0; i < count; i++) {
     const file = { fileId: r.u64(), sizeBytes: r.u64(), crc: r.u32(), metadata: r.blob().slice() };
     if (file.metadata.length > LIMITS.snapshotFileMetadataBytesMax) {
-      throw new MalformedError(`metadata of ${file.metadata.length} bytes`);
+      throw new MalformedError(`an external file's metadata is too large: ${file.metadata.length} bytes`);
     }
     if (file.fileId <= (files.at(-1)?.fileId ?? -1)) throw new MalformedError("external files are out of order");
     files.push(file);
@@ -82,12 +83,12 @@ export async function readFilesBlock(files: Files, path: string, crc32: Crc32): 
       const bytes = new Uint8Array(length);
       const at = sizeBytes - beforeEnd;
       const count = at < 0 ? 0 : await handle.read(bytes, at);
-      if (count < length) throw new MalformedError(`the file has ${sizeBytes} bytes`);
+      if (count < length) throw new MalformedError(`the snapshot file is truncated: it has only ${sizeBytes} bytes`);
       return bytes;
     };
     const length = new ByteReader(await read(4, SNAPSHOT_TRAILER_BYTES + 4)).u32();
     if (length < FILES_BLOCK_FIXED_BYTES || length > FILES_BLOCK_BYTES_MAX) {
-      throw new MalformedError(`block of external files of ${length} bytes`);
+      throw new MalformedError(`the list of external files has an invalid length of ${length} bytes`);
     }
     const block = await read(length, SNAPSHOT_TRAILER_BYTES + length);
     if (new ByteReader(block).u32() !== crc32(block.subarray(4))) {

@@ -238,7 +238,7 @@ test("golden bytes of version 3", async () => {
   const whole = encodeSnapshotHeader({ ...HEADER, disk: { ...disk, shrunk: false } }, new Uint8Array(0), crc32);
   assert.equal(Buffer.from(whole).toString("hex").slice(32, 48), "00000000" + "00000000");
   const ahead = encodeSnapshotHeader({ ...HEADER, disk: { ...disk, machineIndex: 259 } }, new Uint8Array(0), crc32);
-  assert.throws(() => decodeSnapshotHeader(ahead, crc32), /index 258 of a machine at 259/);
+  assert.throws(() => decodeSnapshotHeader(ahead, crc32), /index 258 is behind its state machine's index 259/);
 });
 
 test("a later version is refused as such, not as damage", () => {

@@ -126,10 +126,10 @@ export function snapshotHeaderLength(prefix: Uint8Array): number {
   if (version > SNAPSHOT_VERSION) {
     throw new OpError("DL_ERR_VERSION", `snapshot version ${version}, expected at most ${SNAPSHOT_VERSION}`);
   }
-  if (version < 1) throw new MalformedError(`snapshot version is ${version}`);
+  if (version < 1) throw new MalformedError(`invalid snapshot version ${version}`);
   const length = r.u32();
   if (length < SNAPSHOT_PREFIX_BYTES || length > SNAPSHOT_HEADER_BYTES_MAX) {
-    throw new MalformedError(`snapshot header of ${length} bytes`);
+    throw new MalformedError(`snapshot header has an invalid length of ${length} bytes`);
   }
   return length;
 }
@@ -144,7 +144,7 @@ export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): SnapshotH
   const version = new ByteReader(bytes, MAGIC.length).u32();
   const r = new ByteReader(bytes, SNAPSHOT_PREFIX_BYTES, body);
   const flags = checkedFlags(version, r.u32());
-  if (r.u32() !== 0) throw new MalformedError("snapshot header has something where zero is");
+  if (r.u32() !== 0) throw new MalformedError("a reserved field of the snapshot header is not zero");
   const metaReader = new ByteReader(r.blob());
   const { shardId, replicaId, index, term, membership } = readSnapshotMeta(metaReader);
   metaReader.end();
@@ -158,7 +158,7 @@ export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): SnapshotH
   const disk = onDisk ? { machineIndex: r.u64(), shrunk: (flags & FLAG_SHRUNK) !== 0 } : undefined;
   r.end();
   if (disk !== undefined && disk.machineIndex > index) {
-    throw new MalformedError(`snapshot of index ${index} of a machine at ${disk.machineIndex}`);
+    throw new MalformedError(`snapshot index ${index} is behind its state machine's index ${disk.machineIndex}`);
   }
   const header = {
     ...{ shardId, replicaId, index, term, membership },
@@ -173,7 +173,7 @@ function checkedFlags(version: number, flags: number): number {
   const max = version === VERSION_WITH_FLAGS ? 15 : version === VERSION_ON_DISK ? FLAG_SHRUNK : 0;
   // FLAG_SHRUNK requires FLAG_ON_DISK: only an on-disk machine keeps its state outside the snapshot file.
   const isOdd = version === VERSION_WITH_FLAGS && (flags & FLAG_SHRUNK) !== 0 && (flags & FLAG_ON_DISK) === 0;
-  if (flags > max || isOdd) throw new MalformedError(`snapshot header flags are ${flags}`);
+  if (flags > max || isOdd) throw new MalformedError(`snapshot header has invalid flags ${flags}`);
   return flags;
 }
 
@@ -210,7 +210,7 @@ export function decodeSnapshotTrailer(bytes: Uint8Array, crc32: Crc32): Snapshot
   if (crc !== crc32(bytes.subarray(4, SNAPSHOT_TRAILER_BYTES))) {
     throw new MalformedError("snapshot trailer checksum does not match");
   }
-  if (r.u32() !== 0) throw new MalformedError("snapshot trailer has a length");
+  if (r.u32() !== 0) throw new MalformedError("the length field of the snapshot trailer is not zero");
   const trailer = { blockCount: r.u32(), payloadBytes: r.u64(), blocksCrc: r.u32() };
   if (!equal(r.bytes(END_MAGIC.length), END_MAGIC)) throw new MalformedError("snapshot trailer has a wrong magic");
   return trailer;

@@ -56,7 +56,7 @@ export class SnapshotLanding {
     const { files, directory, fileName, parser, name } = this.#options;
     while (this.#sizeBytes < bytes) {
       const listed = parser.files[this.#externalsDone];
-      if (parser.done && listed === undefined) throw this.#bad(`${name} has nothing at ${this.#sizeBytes}`);
+      if (parser.done && listed === undefined) throw this.#bad(`${name} has no data at offset ${this.#sizeBytes}`);
       if (listed?.sizeBytes === 0) {
         await this.#takeExternal(new Uint8Array(0), async () => {});
         continue;
@@ -67,7 +67,7 @@ export class SnapshotLanding {
         const part = chunk.subarray(0, bytes - this.#sizeBytes);
         if (part.length > 0) await this.#take(part, async (stored) => this.#file.skip(stored.length));
       }
-      if (this.#sizeBytes === before) throw this.#bad(`${path} is shorter than what came of it`);
+      if (this.#sizeBytes === before) throw this.#bad(`${path} is shorter than the data already received`);
     }
   }
 
@@ -104,7 +104,8 @@ export class SnapshotLanding {
   /** Consumes the bytes of one external file and returns the remaining ones. */
   async #takeExternal(bytes: Uint8Array, store: (part: Uint8Array) => Promise<void>): Promise<Uint8Array> {
     const { crc32, name, parser } = this.#options;
-    if (this.#externalsDone === parser.files.length) throw this.#bad(`${name} goes on behind its last external file`);
+    if (this.#externalsDone === parser.files.length)
+      throw this.#bad(`${name} has extra bytes after its last external file`);
     await this.#beginExternal();
     const room = (this.#external?.sizeBytes ?? 0) - this.#file.sizeBytes;
     const part = bytes.subarray(0, room);

@@ -157,11 +157,12 @@ export class SnapshotParser {
       return;
     }
     const isList = length >= FILES_BLOCK_MARK;
-    if (this.#files.length > 0 || (isList && !this.#hasFiles)) throw new MalformedError(`block of ${length} bytes`);
+    if (this.#files.length > 0 || (isList && !this.#hasFiles))
+      throw new MalformedError(`unexpected block of ${length} bytes`);
     const bytes = isList ? length - FILES_BLOCK_MARK : length;
     const form = this.#isCompressed ? 1 : 0;
     const max = isList ? FILES_BLOCK_BYTES_MAX : SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX + form;
-    if (bytes > max) throw new MalformedError(`block of ${bytes} bytes`);
+    if (bytes > max) throw new MalformedError(`oversized block of ${bytes} bytes`);
     if (this.#u32(8) !== this.#blockCount) {
       throw new MalformedError(`block ${this.#u32(8)}, expected block ${this.#blockCount}`);
     }
@@ -229,5 +230,5 @@ function plainOf(stored: Uint8Array): Uint8Array {
   const payload = stored.subarray(1);
   if (form === PAYLOAD_SNAPPY) return uncompress(payload, SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX);
   if (form === PAYLOAD_PLAIN) return payload;
-  throw new MalformedError(`payload of form ${form}`);
+  throw new MalformedError(`unknown payload encoding ${form}`);
 }

@@ -118,7 +118,7 @@ function problemsOf(log: InspectedLog, dataSetId: string): string[] {
     if (foundBytes === undefined) problems.push(`${fileName} is missing`);
     else if (foundBytes < lengthBytes) problems.push(`${fileName} has ${foundBytes} of ${lengthBytes} bytes`);
   }
-  if (log.incomplete !== undefined) problems.push(`records are lost, not known whose: ${log.incomplete}`);
+  if (log.incomplete !== undefined) problems.push(`records of unknown replicas are lost: ${log.incomplete}`);
   else if (log.corrupt) problems.push("records are lost; the replicas concerned are damaged");
   return problems;
 }

@@ -90,7 +90,7 @@ export function replicaHere(data: OpenData, shardId: ShardId, replicaId?: Replic
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} ${what}`);
   }
   if (chosen.length > 1) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} has replicas ${ids} here: say which`);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} has replicas ${ids} here: specify one`);
   }
   const found = data.logDb.state(key);
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} has no data here`);

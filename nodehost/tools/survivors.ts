@@ -88,7 +88,7 @@ function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly Repli
   for (const [id, target] of wanted) {
     checkTarget(target);
     if (targets.has(normalizedTarget(target)))
-      throw invalid(`members has ${target} twice, expected one replica a host`);
+      throw invalid(`members has ${target} twice, expected one replica per host`);
     targets.add(normalizedTarget(target));
     if (id > highestId || ids.includes(id)) continue;
     throw invalid(`survivors lacks replica ${id}: add its token, or if its data is lost, use an id above ${highestId}`);

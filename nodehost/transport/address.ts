@@ -6,7 +6,8 @@ import { type HostPort, parseHostPort } from "../../shared/input/host-port.js";
 /** Throws DL_ERR_INVALID_ADDRESS. Port 0 is allowed and means any free port. */
 export function parseAddress(text: string): HostPort {
   const address = parseHostPort(text);
-  if (address === undefined) throw new OpError("DL_ERR_INVALID_ADDRESS", `got ${JSON.stringify(text.slice(0, 300))}`);
+  if (address === undefined)
+    throw new OpError("DL_ERR_INVALID_ADDRESS", `got ${JSON.stringify(text.slice(0, 300))}, expected host:port`);
   return address;
 }
 

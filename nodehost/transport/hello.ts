@@ -134,7 +134,7 @@ export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void 
 }
 
 export function readHello(r: ByteReader): Greeting {
-  if (r.u32() !== HELLO_MAGIC) throw new MalformedError("not a hello");
+  if (r.u32() !== HELLO_MAGIC) throw new MalformedError("the peer's first frame is not a Drumline handshake");
   const lane = r.u8();
   if (lane !== Lane.Messages && lane !== Lane.Snapshot) throw new MalformedError(`unknown lane ${lane}`);
   r.u8();
@@ -148,7 +148,7 @@ export function readHello(r: ByteReader): Greeting {
   const raftAddress = r.text();
   const build = r.remaining === 0 ? undefined : readBuild(r);
   const clock = r.remaining === 0 ? undefined : { timeMs: r.u64(), machine: r.text() };
-  if (wireVersionMin > wireVersionMax) throw new MalformedError("wire versions are the wrong way round");
+  if (wireVersionMin > wireVersionMax) throw new MalformedError("the peer's minimum wire version is above its maximum");
   checkRaftAddress(raftAddress);
   const ids = { deploymentId, hostId, dataSetId, incarnation };
   return {

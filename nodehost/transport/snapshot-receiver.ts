@@ -119,7 +119,7 @@ export class SnapshotReceiver {
     this.#timer?.cancel();
     this.#timer = env.timers.after(limits.snapshotStallMs, () => {
       link.abandon();
-      this.closed(new OpError("DL_ERR_TIMEOUT", `nothing came for ${limits.snapshotStallMs} ms`));
+      this.closed(new OpError("DL_ERR_TIMEOUT", `no snapshot data arrived for ${limits.snapshotStallMs} ms`));
     });
   }
 

@@ -65,7 +65,7 @@ export class SnapshotSender {
   #resumeAt(offset: number): void {
     const { header } = this.#options;
     if (offset > header.snapshot.sizeBytes || (offset > 0 && this.#onResume === undefined)) {
-      this.fail(new OpError("DL_ERR_MALFORMED", `the receiver wants to go on at ${offset}`));
+      this.fail(new OpError("DL_ERR_MALFORMED", `the receiver asked to resume at the invalid offset ${offset}`));
     }
     this.#onResume?.(offset);
     this.#onResume = undefined;

@@ -76,7 +76,10 @@ export class TcpTransport implements Transport, InboundHost {
     const wanted = parseAddress(this.#listenAddress);
     const advertised = parseAddress(this.#advertiseAddress ?? this.#listenAddress);
     if (isWildcard(advertised.host)) {
-      throw new OpError("DL_ERR_INVALID_ADDRESS", `${advertised.host} reaches nobody: give an address to advertise`);
+      throw new OpError(
+        "DL_ERR_INVALID_ADDRESS",
+        `peers cannot connect to the wildcard address ${advertised.host}: give an address to advertise`,
+      );
     }
     this.core.setHandler(handler);
     const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 });

@@ -3,7 +3,7 @@ import { isLoopback, isSocketAddress, parseHostPort } from "../input/host-port.j
 import type { Guard } from "./server.js";
 
 /** Has no address, so that `status` can show it once for all processes. */
-const OPEN = "whoever reaches the API from another machine may do everything: there are no certificates (tlsDir)";
+const OPEN = "anyone who can reach the API from another machine has full access: there are no certificates (tlsDir)";
 
 /** `address` is the bound one. Undefined if all is well. */
 export function portWarning(address: string, guard: Guard | undefined): string | undefined {

@@ -139,7 +139,8 @@ export class Reassembler {
     const totalBytes = reader.u32();
     const crc = reader.u32();
     const bytes = reader.bytes(reader.remaining);
-    if (parts < 2 || part >= parts) throw new MalformedError(`part ${part} of ${parts}`);
+    if (parts < 2 || part >= parts)
+      throw new MalformedError(`invalid part number in a bus message: part ${part} of ${parts}`);
     if (totalBytes > this.#limits.messageBytesMax) {
       throw new MalformedError(`payload of ${totalBytes} bytes, at most ${this.#limits.messageBytesMax}`);
     }
@@ -203,7 +204,7 @@ export class Reassembler {
       at += bytes.length;
     }
     if (at !== partial.totalBytes || this.#crc32(payload) !== partial.crc) {
-      throw new MalformedError("a message put together from parts does not have its checksum");
+      throw new MalformedError("a reassembled bus message fails its checksum");
     }
     return payload;
   }

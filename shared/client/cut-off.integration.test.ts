@@ -140,7 +140,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       return closing(t, new HostClient(to, access, new HostLink(new Connection(to, access), marked)));
     };
     await assert.rejects(watched(hostAt(address), { ...ME, caller: "ann" }), /ask a host with a replica/);
-    await assert.rejects(answerOf(hostAt(world.outsider.apiAddress), ME), /forwarded once/);
+    await assert.rejects(answerOf(hostAt(world.outsider.apiAddress), ME), /cannot be forwarded again/);
   });
 
   for (const whom of ["nobody", "clients"] as const) {

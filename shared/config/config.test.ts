@@ -288,7 +288,7 @@ test("a text that is probably a mistake is refused, with the cause", () => {
     [{ data: '"/data"' }, /data is .* its quotes are taken as part of it: remove them/],
     [{ data: "~/drumline" }, /~ is not replaced here: give the whole path/],
     [{ data: "--label=zone=b" }, /that is the next option: the value is missing/],
-    [{ data: "/data " }, /it begins or ends with a blank/],
+    [{ data: "/data " }, /it begins or ends with whitespace/],
     [{ region: "a\u200bb" }, /invisible character U\+200B/],
     [{ labels: "zone=“a”" }, /labels is .* of zone: its quotes/],
     [{ labels: "zone=a;machine=m1" }, /separated by commas/],

@@ -52,17 +52,21 @@ const common = {
   natsToken: secret("expected a token").optional().describe("NATS token; as a flag it shows in the process list"),
   natsCreds: file("a creds file").describe("NATS creds file, read again for each connection"),
   natsNkey: file("an nkey seed file").describe("NATS nkey seed file"),
-  natsCa: file("a PEM file").describe("CA of the NATS servers; turns TLS on"),
+  natsCa: file("a PEM file").describe("CA certificate of the NATS servers; enables TLS"),
   natsInboxPrefix: subject
     .default("_INBOX")
-    .describe("answers arrive on NATS subjects below this one; _INBOX.NAME keeps them from other NATS users"),
+    .describe("prefix of the NATS reply subjects; _INBOX.NAME keeps replies private from other NATS users"),
   natsTlsFirst: truth
     .default(false)
     .describe("whether the NATS servers expect TLS from the first byte (handshake_first)"),
   data: text("expected a directory").describe("data directory of this process; never share or copy it"),
-  walDir: text("expected a directory").optional().describe("log directory on another disk"),
+  walDir: text("expected a directory")
+    .optional()
+    .describe("directory of the write-ahead log, to put it on a separate disk"),
   host: hostName.default("127.0.0.1").describe("name or address of this machine"),
-  ports: integer(0, 65_533).optional().describe("base port: Raft here, gRPC API one above, HTTP two above; 0 = any"),
+  ports: integer(0, 65_533)
+    .optional()
+    .describe("base port: Raft uses this port, the gRPC API port + 1, and HTTP port + 2; 0 = any free ports"),
   raftAddress: listenAddress.describe("host:port of the Raft port, instead of host and ports"),
   apiAddress: listenAddress.describe("host:port of the gRPC API, instead of host and ports"),
   httpAddress: listenAddress.describe(
@@ -72,25 +76,27 @@ const common = {
   tlsDir: text("expected a directory")
     .optional()
     .describe(
-      "directory made by `drumline certificates`, or this machine's part of it; sets tlsCa, tlsCert and tlsKey",
+      "directory created by `drumline certificates`, or this machine's subdirectory; sets tlsCa, tlsCert and tlsKey",
     ),
   tlsCert: file("a PEM file").describe(
     "this process's certificate; enables mutual TLS on the Raft port and the gRPC API",
   ),
   tlsKey: file("a PEM file").describe("private key of this process's certificate"),
-  tlsCa: file("a PEM file").describe("CA of all certificates of the deployment"),
+  tlsCa: file("a PEM file").describe("CA that signs all certificates of the deployment"),
   tlsCheckNames: truth
     .default(true)
-    .describe("whether the name or address connected to must be in the other side's certificate"),
+    .describe("whether to verify that a server's certificate matches its host name or address"),
   controlSignatures: word("expected accept or require", ["accept", "require"])
     .default("accept")
-    .describe("accept or refuse (require) control messages over NATS without the signature of a host or master"),
+    .describe("`require` rejects NATS control messages that no host or master has signed; `accept` allows them"),
   tokenFile: file("a file of tokens").describe(
     "file of tokens for calling the gRPC API without a certificate; needs TLS",
   ),
   downAfter: duration(DOWN_AFTER_MIN_MS, DOWN_AFTER_MAX_MS)
     .prefault("5m")
-    .describe("silence after which the replicas of a host are replaced; all other times derive from it"),
+    .describe(
+      "how long a host may be unresponsive before its replicas are replaced; the other failure detection timeouts derive from it",
+    ),
   rttMs: integer(1, 60_000).default(50).describe("length of a tick in milliseconds: about a round trip between hosts"),
   electionTicks: integer(2, 10_000).default(10).describe("ticks without a leader before an election"),
   heartbeatTicks: integer(1, 1_000).default(1).describe("ticks between heartbeats"),
@@ -99,10 +105,10 @@ const common = {
     .describe("applied entries between automatic snapshots; 0 = off"),
   compactionOverhead: integer(0, 2 ** 40)
     .default(1_000)
-    .describe("entries kept behind a snapshot for slow followers"),
+    .describe("log entries to keep after taking a snapshot, so that slow followers can catch up"),
   dataCheckInterval: durationOrOff(LIMITS.dataCheckIntervalMsMin, 365 * 86_400_000)
     .prefault("7d")
-    .describe("time between two background checks of the stored data against its checksums; `off` = no check"),
+    .describe("interval between background checksum verifications of the stored data; `off` disables them"),
   shutdownTimeout: duration(0, 3_600_000)
     .prefault("15s")
     .describe("time allowed for a graceful shutdown after SIGTERM"),
@@ -114,23 +120,27 @@ const common = {
 const deploymentId = integer(1, Number.MAX_SAFE_INTEGER);
 
 const master = {
-  deploymentId: deploymentId.describe("id of the deployment, made by `drumline init`"),
+  deploymentId: deploymentId.describe("deployment id, generated by `drumline init`"),
   ...common,
   spareMasters: masterList
     .optional()
     .describe("host:port of spare masters, which replace lost ones automatically; start them like the others"),
-  planner: file("a module").describe("module whose function plan places the shards with the rule balance=planner"),
+  planner: file("a module").describe(
+    "custom planner module, whose `plan` function places the shards that have the rule balance=planner",
+  ),
   backupDir: text("expected an absolute path")
     .refine((path) => path.startsWith("/"), { error: "expected an absolute path" })
     .optional()
     .describe("where the leading master collects backups; hosts need no access to it"),
   backupSchedule: cronExpression
     .default("0 3 * * *")
-    .describe("when the leading master makes a backup into backupDir, as a cron expression in local time"),
+    .describe("schedule of automatic backups to backupDir, as a cron expression in local time"),
   backupKeep: integer(1, 10_000).default(7).describe("number of backups to keep"),
   scrubSchedule: cronExpression
     .optional()
-    .describe("when the states of all replicas are compared: cron expression in local time; a minority is replaced"),
+    .describe(
+      "schedule of scrubs, which replace replicas that differ from the majority, as a cron expression in local time",
+    ),
   balanceWindow: cronExpression
     .optional()
     .describe(
@@ -140,7 +150,7 @@ const master = {
 };
 
 const nodehost = {
-  deploymentId: deploymentId.optional().describe("id of the deployment; fetched from the masters at the first start"),
+  deploymentId: deploymentId.optional().describe("deployment id; fetched from the masters at the first start"),
   ...common,
   hostId: text("expected a UUID")
     .toLowerCase()
@@ -151,32 +161,32 @@ const nodehost = {
     .default(1)
     .describe("number of host processes to run; auto = one per core, minus one with three or more cores"),
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
-  objectsPort: integer(0, 65_535).optional().describe("port on which objects are called over HTTP with JSON; 0 = any"),
+  objectsPort: integer(0, 65_535)
+    .optional()
+    .describe("port for calling objects with JSON over HTTP; 0 = any free port"),
   objectsHosts: hostNameList.optional().describe("additional host names to accept on objectsPort, such as a proxy's"),
   objectsOrigins: originList
     .optional()
-    .describe("origins of the pages that may call objectsPort, such as https://shop.example"),
+    .describe("browser origins that may call objectsPort, such as https://shop.example"),
   objectsShowKeys: truth
     .default(false)
     .describe("whether the dashboard, which has no login, shows the keys of this host's busiest objects"),
-  objectsEffects: integer(1, 1_000_000)
-    .default(1024)
-    .describe("number of effects of objects that run at once on the host"),
+  objectsEffects: integer(1, 1_000_000).default(1024).describe("maximum number of concurrent effects on the host"),
   objectsEffectsEach: integer(1, 1_000_000)
     .default(256)
-    .describe("number of effects with the same type and name that run at once; one object gets an eighth of it"),
+    .describe("maximum concurrent effects with the same type and name; one object may use an eighth of them"),
   region: text("expected a name").optional().describe("region that the host reports"),
   snapshotBandwidth: bandwidth
     .prefault("50MB")
     .describe(
-      "bytes per second for sending, and for receiving, snapshots; 0 = no limit; `scheduler limits` overrides it",
+      "snapshot bandwidth in bytes per second, in each direction; 0 = no limit; `scheduler limits` overrides it",
     ),
   apps: listOf("expected names or paths of app modules")
     .default([...DEFAULT_APPS])
-    .describe("app modules to offer"),
+    .describe("app modules to load"),
   sessionTimeout: duration(LIMITS.sessionTimeoutMsMin, LIMITS.sessionTimeoutMsMax)
     .optional()
-    .describe("time after which unused client sessions are closed, the same on all hosts; without it they stay"),
+    .describe("idle time after which client sessions are closed (default: never); use the same value on all hosts"),
 };
 
 /** `serve` runs a master and a host, and so has the settings of both. */
@@ -186,7 +196,9 @@ const serve = {
   data: common.data.describe("directory for all data of this machine; never share it"),
   ports: integer(0, 65_533)
     .default(7500)
-    .describe("base port: gRPC API one above, HTTP two above; in one process the admin API three above; 0 = any"),
+    .describe(
+      "base port: the gRPC API uses port + 1, HTTP port + 2, and a single process's admin API port + 3; 0 = any free ports",
+    ),
 };
 
 export const SCHEMAS = {

@@ -62,7 +62,7 @@ export class Slicer {
     this.calls = new CallSlices(env, () => this.#silenceMaxMs);
     this.#seconds = env.metrics.counter(
       "drumline_background_seconds_total",
-      "Time of the event loop that snapshots, splits, backups, exports, hashes, index fills and plans have taken",
+      "Event loop time spent on snapshots, splits, backups, exports, hashes, index builds and planning",
     );
   }
 

@@ -43,7 +43,7 @@ test("other values are refused, with their name and type", () => {
     [new Uint16Array(2), /command is of type Uint16Array/],
     [new ArrayBuffer(2), /command is of type ArrayBuffer/],
     [Object.create(null), /command is an object/],
-    ["😀".slice(0, 1), /command is a text with half of a UTF-16 surrogate pair/],
+    ["😀".slice(0, 1), /command is a string with half of a UTF-16 surrogate pair/],
   ];
   for (const [value, expected] of cases) assert.throws(() => inputBytes(value as string, "command"), refused(expected));
 });

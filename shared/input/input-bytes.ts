@@ -19,11 +19,14 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
   if (typeof given !== "string") {
     const bytes = asBytes(given);
     if (bytes !== undefined) return bytes;
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected bytes (Uint8Array) or a text`);
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `${name} is ${kindOf(given)}, expected bytes (Uint8Array) or a string`,
+    );
   }
   // The encoder would replace half of a surrogate pair by U+FFFD.
   if (!given.isWellFormed()) {
-    const what = `${name} is a text with half of a UTF-16 surrogate pair, which has no UTF-8 form`;
+    const what = `${name} is a string with half of a UTF-16 surrogate pair, which has no UTF-8 form`;
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
   return shortAscii(given) ?? encoder.encode(given);

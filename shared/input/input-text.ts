@@ -56,7 +56,7 @@ export function textProblem(value: string): string | undefined {
   if (invisible !== undefined) {
     return `it holds the invisible character U+${invisible.toString(16).toUpperCase().padStart(4, "0")}: remove it`;
   }
-  if (value !== value.trim()) return "it begins or ends with a blank: remove it";
+  if (value !== value.trim()) return "it begins or ends with whitespace: remove it";
   if (QUOTES.test(value)) return "its quotes are taken as part of it: remove them";
   if (value.startsWith("~/")) return "~ is not replaced here: give the whole path";
   if (value.startsWith("--")) return "that is the next option: the value is missing before it";

@@ -145,7 +145,7 @@ export class Supervisor {
       return;
     }
     const why = instance.failure === undefined ? exitText(exit) : errorText(instance.failure);
-    env.logger.warn({ instance: id, why, restartInMs: delayMs }, "an instance has ended and is started again");
+    env.logger.warn({ instance: id, why, restartInMs: delayMs }, "an instance exited and is being restarted");
     instance.restart = env.timers.after(delayMs, () => this.#start(instance));
     this.#announce();
   }
@@ -161,7 +161,7 @@ export class Supervisor {
   #giveUp(): void {
     this.#release();
     const failure = this.#instances.map((instance) => instance.failure).find((error) => error !== undefined);
-    this.#settle?.reject(failure ?? new Error("no instance has started: see what they wrote"));
+    this.#settle?.reject(failure ?? new Error("no instance has started: see their log output"));
   }
 
   #announce(): void {

@@ -39,7 +39,7 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   if (verdict === "sound") return;
   if (verdict === "damaged") throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: its check ended with: ${ended}`);
   if (check.signal.aborted) throw new OpError("DL_ERR_CANCELED", `${file} was closed during its check`);
-  const what = `${file} could not be checked and may be sound: the child process that reads it ended with ${ended}`;
+  const what = `${file} could not be checked and may be intact: the child process that reads it ended with ${ended}`;
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 

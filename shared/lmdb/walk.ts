@@ -53,7 +53,7 @@ export async function walkLmdb(directory: string): Promise<void> {
   if (verdict === "damaged") {
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `LMDB damaged: ${file}: reading it ended with ${ended}`);
   }
-  const what = `${file} could not be checked and may be sound: the child process that reads it ended with ${ended}`;
+  const what = `${file} could not be checked and may be intact: the child process that reads it ended with ${ended}`;
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
@@ -100,7 +100,7 @@ function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): 
       const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstError(stderr));
       resolve({
         verdict: verdictOf(stdout, error),
-        ended: error?.killed === true ? `no end after ${timeout} ms` : cause,
+        ended: error?.killed === true ? `a timeout after ${timeout} ms` : cause,
       });
     });
   }).catch((error: unknown) => ({ verdict: "notBegun", ended: errorText(error) }));
@@ -124,5 +124,5 @@ export function verdictOf(stdout: string, error: Ending | null): Walked["verdict
 
 export function firstError(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
-  return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "nothing said";
+  return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "no output";
 }

@@ -35,7 +35,7 @@ export interface BlockFacts {
 
 /** Checks header and entries. The entries of a compressed block are checked by expandBlock. Throws MalformedError. */
 export function checkHeader(bytes: Uint8Array): BlockFacts {
-  if (bytes.length < BLOCK_HEADER_BYTES) throw new MalformedError(`block of ${bytes.length} bytes`);
+  if (bytes.length < BLOCK_HEADER_BYTES) throw new MalformedError(`truncated block of ${bytes.length} bytes`);
   if (bytes.length > BLOCK_BYTES_MAX)
     throw new MalformedError(`block of ${bytes.length} bytes, at most ${BLOCK_BYTES_MAX}`);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -52,11 +52,12 @@ export function checkHeader(bytes: Uint8Array): BlockFacts {
   for (let i = 0; i < count; i++) {
     if (at + ENTRY_HEADER_BYTES > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
     const type = view.getUint8(at + 4);
-    if (type > EntryType.Metadata) throw new MalformedError(`entry ${i} has type ${type}`);
+    if (type > EntryType.Metadata) throw new MalformedError(`entry ${i} has invalid type ${type}`);
     const next = entryEnd(view, at);
     if (next > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
     if (type === EntryType.ConfigChange) configChanges += 1;
-    else if (isMetadata !== (type === EntryType.Metadata)) throw new MalformedError(`entry ${i} has type ${type}`);
+    else if (isMetadata !== (type === EntryType.Metadata))
+      throw new MalformedError(`entry ${i} has invalid type ${type}`);
     else if (isMetadata) checkEmpty(view, at, i);
     if (view.getUint8(at + 5) !== 0) checkExplicit(view, at, i);
     at = next;
@@ -70,9 +71,11 @@ export function checkHeader(bytes: Uint8Array): BlockFacts {
 function checkCompressed(view: DataView, count: number, flags: number): BlockFacts {
   const plainBytes = view.getUint32(PLAIN_LENGTH_OFFSET, true);
   if (plainBytes > BLOCK_BYTES_MAX || plainBytes < BLOCK_HEADER_BYTES + count * ENTRY_HEADER_BYTES) {
-    throw new MalformedError(`block of ${count} entries and ${plainBytes} bytes when decompressed`);
+    throw new MalformedError(
+      `compressed block of ${count} entries has an invalid decompressed size of ${plainBytes} bytes`,
+    );
   }
-  if (flags !== 0) throw new MalformedError(`compressed block with flags ${flags}`);
+  if (flags !== 0) throw new MalformedError(`compressed block with invalid flags ${flags}`);
   return { count, hasConfigChange: false, isMetadata: false };
 }
 
@@ -85,7 +88,8 @@ function checkEmpty(view: DataView, at: number, ordinal: number): void {
 /** Decodes explicit keys and sessions once, because later readers must not throw. */
 function checkExplicit(view: DataView, at: number, ordinal: number): void {
   const flags = view.getUint8(at + 5);
-  if (flags > (FLAG_ENTRY_KEY | FLAG_ENTRY_SESSION)) throw new MalformedError(`entry ${ordinal} has flags ${flags}`);
+  if (flags > (FLAG_ENTRY_KEY | FLAG_ENTRY_SESSION))
+    throw new MalformedError(`entry ${ordinal} has invalid flags ${flags}`);
   let from = at + ENTRY_HEADER_BYTES;
   if (flags & FLAG_ENTRY_KEY) {
     getU64(view, from);

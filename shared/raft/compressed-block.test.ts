@@ -110,8 +110,8 @@ test("a block that exceeds the block size after decompression is refused", () =>
       bytes.writeUInt32LE(length, 52);
       return bytes;
     });
-  assert.throws(() => openBody(claiming(BLOCK_BYTES_MAX + 1)), /8388609 bytes when decompressed/);
-  assert.throws(() => openBody(claiming(64 + 17)), /block of 3 entries and 81 bytes/);
+  assert.throws(() => openBody(claiming(BLOCK_BYTES_MAX + 1)), /invalid decompressed size of 8388609 bytes/);
+  assert.throws(() => openBody(claiming(64 + 17)), /block of 3 entries has an invalid decompressed size of 81 bytes/);
   const bomb = changed((bytes) => Buffer.concat([bytes.subarray(0, 64), compress(new Uint8Array(20 * 1024 * 1024))]));
   assert.throws(() => expandBytes(bomb, uncompress), /20971520 bytes when decompressed, at most/);
   const other = changed((bytes) => Buffer.concat([bytes.subarray(0, 64), compress(new Uint8Array(40))]));
@@ -120,7 +120,7 @@ test("a block that exceeds the block size after decompression is refused", () =>
     bytes.writeUInt8(1, 9);
     return bytes;
   });
-  assert.throws(() => openBody(flagged), /compressed block with flags 1/);
+  assert.throws(() => openBody(flagged), /compressed block with invalid flags 1/);
 });
 
 test("a config change within a compressed block is refused", () => {

@@ -15,7 +15,7 @@ import { isError } from "../kinds.js";
 const LOOK_MS = 10_000;
 
 const METRIC = "drumline_access_files_refused";
-const HELP = "1 while changed certificate or token files cannot be used, so that their previous contents hold";
+const HELP = "1 while changed certificate or token files are unusable, so their previous contents remain in use";
 
 export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
 

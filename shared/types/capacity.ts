@@ -35,7 +35,7 @@ export const SMALL_WRITE_BYTES = 64 * 1024;
 
 /** For a write that finds no room, and does not wait for it. */
 export function underWayError(): OpError {
-  return new OpError("DL_ERR_SYSTEM_BUSY", "the writes under way would not fit into the heap of this host");
+  return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
 
 /** For objects without a host. */

@@ -102,7 +102,8 @@ export interface ApplyTrouble {
 
 /** Continues "the replica is …". */
 export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
-  if (kind === "damaged") return `damaged (${damage})${servesOn ? ", and serves on: no other voter is sound" : ""}`;
+  if (kind === "damaged")
+    return `damaged (${damage})${servesOn ? ", and keeps serving because no other voter is healthy" : ""}`;
   const entries = lastIndex > index ? `entries ${index} to ${lastIndex}` : `entry ${index}`;
   if (kind === "stalled") return `stalled at ${entries}, which another voter has applied`;
   if (kind === "slow") return "slow: it applies entries much later than another voter";

@@ -178,7 +178,7 @@ function tooBig(error: ServiceError): OpError {
 }
 
 const ENDED_AT_ONCE =
-  "it ended the connection at once, as one that speaks TLS does, or a Raft port (the API is one port above)";
+  "it closed the connection immediately: it may require TLS, or be a Raft port (the API is one port above)";
 
 /** grpc-js describes the reason of a failed connection only in its message. */
 function notConnected(error: ServiceError): OpError {

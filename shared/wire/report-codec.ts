@@ -337,7 +337,7 @@ const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 
 function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
   const [splitId, phase] = [uint(m.splitId, "splitId"), SPLIT_PHASES[m.phase ?? 0]];
-  if (phase === undefined) throw new MalformedError(`phase ${m.phase} of a split`);
+  if (phase === undefined) throw new MalformedError(`unknown split phase ${m.phase}`);
   if (phase === "retired") return { splitId, phase, children: childrenFromWire(m.children) };
   return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
 }

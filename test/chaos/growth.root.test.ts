@@ -183,7 +183,7 @@ test("empty machines wait; an order founds the deployment, and only once", MACHI
     const again = a.serve();
     await a.says(/it must know that no master runs/);
     for (const machine of [b, c]) signalMaster(machine, "SIGCONT");
-    await a.says(/the order in this directory is dropped[\s\S]*waits to be added/);
+    await a.says(/request to found it is ignored[\s\S]*waits to be added/);
     await callers.verify(fourth);
 
     const children = a.children();

@@ -111,7 +111,7 @@ for (const release of recordings()) {
       const offset = bytes.indexOf(value) + int(value.length);
       flip(file, offset, 1);
       const machine = new KvDisk(directory);
-      await assert.rejects(machine.open(), /does not have its checksum/);
+      await assert.rejects(machine.open(), /fails its checksum/);
       flip(file, offset, 1);
     }
   });

@@ -91,7 +91,7 @@ test("a TypeScript project runs, shows its output, reloads, and keeps its data",
   assert.match(second.errors, /DL_ERR_DIRECTORY_LOCKED.*my data is used by process/);
 
   saveFiles(directory, { "src/money/index.ts": "export enum Currency { Main = }" });
-  await dev.prints(/src\/money\/index\.ts:1:31: Unexpected "}"\nThe hosts go on with the previous version/);
+  await dev.prints(/src\/money\/index\.ts:1:31: Unexpected "}"\nThe hosts keep running the previous version/);
   process.kill(dev.events[0]?.pids[0] ?? assert.fail("no host"), "SIGKILL");
   saveFiles(directory, { "src/money/index.ts": 'export * from "./currency.js";' });
   await dev.prints(/Could not resolve "\.\/currency\.js"/);

@@ -137,10 +137,10 @@ export async function loseHostOfFullDeployment(t: TestContext, app: "logs" | "kv
   const log = await heaps.logs();
   for (let i = 0; i < 4 * SHARDS; i++) await log(i).size();
   const says = (line: RegExp) => limit.until(`status says ${line}`, async () => line.test(await drumline("status")));
-  await says(/^memory +if the machine of host \S+ is lost, the others have no room/m);
+  await says(/^memory +if the machine of host \S+ is lost, the others have no free space/m);
   t.diagnostic(`before the loss: ${(await heaps.shares()).map((share) => share.toFixed(2))}`);
   await cluster.hosts[shares.indexOf(Math.max(...shares))]?.process.kill();
-  await says(/^memory +no host has room in its heap/m);
+  await says(/^memory +no host has free space in its heap/m);
   for (let i = 0; i < 4 * SHARDS; i++) await log(count + i).add(1);
   await heaps.addHost(128);
   await says(new RegExp(`${SHARDS} healthy, 0 degraded[^]*operations 0 open`));

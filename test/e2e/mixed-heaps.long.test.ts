@@ -92,7 +92,7 @@ test("under calls, 0.5 is upgraded around a split, and a repair beside one of it
   const spare = hosts[3] ?? assert.fail();
   await hosts[1]?.process.kill();
   await says(
-    /^memory +no host has room in its heap[\s\S]*operations 0 open|operations 0 open[\s\S]*no host has room in its heap/m,
+    /^memory +no host has free space in its heap[\s\S]*operations 0 open|operations 0 open[\s\S]*no host has free space in its heap/m,
   );
   await cluster.startHosts(1);
   await says(/ 0 degraded, 0 unavailable[\s\S]*operations 0 open/);

@@ -87,7 +87,7 @@ test("everything encrypted, callers identified: a killed host is replaced", {
   assert.match(curious.stderr, /Calls needs role data; eve has role read/);
   writeFileSync(join(dir, "plain.yaml"), masters);
   const plain = await terminals.run("status --config plain.yaml");
-  assert.match(plain.stderr, /DL_ERR_UNREACHABLE: .*as one that speaks TLS/);
+  assert.match(plain.stderr, /DL_ERR_UNREACHABLE: .*it may require TLS/);
 
   const shards = async (): Promise<Shards["shards"]> => {
     return (JSON.parse(await as("eve", "shard list --json")) as Shards).shards;

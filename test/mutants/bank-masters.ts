@@ -270,8 +270,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "other-start-obeyed",
     file: "nodehost/agent/request-executor.ts",
-    find: "if (fence.incarnation !== identity.incarnation.counter) refuse(",
-    replace: "if (fence.incarnation > identity.incarnation.counter) refuse(",
+    find: "if (fence.incarnation !== identity.incarnation.counter)",
+    replace: "if (fence.incarnation > identity.incarnation.counter)",
     invariant: "a host executes a request for an earlier start (M5)",
     system: true,
   },

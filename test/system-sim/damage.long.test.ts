@@ -102,7 +102,10 @@ test("if all replicas are damaged, they serve on, and are named", async () => {
       ?.master.store.view()
       .events.filter(({ kind }) => kind === "shard.damaged") ?? [];
   assert.equal(events.at(-1)?.text.match(/is damaged/g)?.length, 3);
-  assert.equal(stallLines(plan()).filter((line) => /serves on: no other voter is sound/.test(line)).length, 3);
+  assert.equal(
+    stallLines(plan()).filter((line) => /keeps serving because no other voter is healthy/.test(line)).length,
+    3,
+  );
   assert.deepEqual([textOf(membership()), shown().state], [before, "degraded"]);
   assert.throws(read(led), { code: "DL_ERR_LOGDB_CORRUPT" });
   await system.cluster.put(led, "y", "1", SHARD);
@@ -112,7 +115,7 @@ test("if all replicas are damaged, they serve on, and are named", async () => {
 test("the only replica of a shard serves on at once", async () => {
   const { system, world, led, plan, damage, assertSafe } = await begun({ voters: 1 });
   damage(led, "DL_ERR_LOGDB_CORRUPT");
-  await world.when("the masters name it", () => /serves on/.test(stallLines(plan()).join()), 5_000);
+  await world.when("the masters name it", () => /keeps serving/.test(stallLines(plan()).join()), 5_000);
   await system.cluster.put(led, "y", "1", SHARD);
   assertSafe();
 });

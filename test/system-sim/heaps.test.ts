@@ -67,15 +67,15 @@ test("a repair that does not fit waits and says so, and finishes when a host joi
   const { run, system, world, view, notes, degraded, shareOf, countOf, assertSafe } = await nearlyFull(false);
   const [lost, ...others] = [0, 1, 2, 3].map(countOf);
   assert.match(notes(), /heap nearly full/);
-  assert.match(notes(), /if the machine of host \S+ is lost, the others have no room/);
+  assert.match(notes(), /if the machine of host \S+ is lost, the others have no free space/);
   const forecast = forecastDrain(view(), view().detector.effectiveMs, [system.hostIdOf(0)]);
   let step = forecast.next();
   while (step.done !== true) step = forecast.next();
-  assert.equal(step.value.blocked.filter(({ text }) => /without room in the heap/.test(text)).length, lost);
+  assert.equal(step.value.blocked.filter(({ text }) => /without enough free heap/.test(text)).length, lost);
 
   run.kill(0);
   await world.run(4 * system.timing.downMs);
-  assert.match(notes(), new RegExp(`no host has room in its heap for the replicas that ${lost} shards lack`));
+  assert.match(notes(), new RegExp(`no host has free space in its heap for the replicas that ${lost} shards lack`));
   assert.deepEqual([degraded(), view().db.operations.size, [1, 2, 3].map(countOf)], [lost, 0, others]);
 
   system.start(SPARE);

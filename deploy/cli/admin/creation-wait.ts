@@ -25,8 +25,8 @@ const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LE
 
 export function withWaitFlags(command: Command, until: string): Command {
   return command
-    .option("--wait", `wait until ${until} (the default at a terminal)`)
-    .option("--no-wait", "return as soon as the masters have recorded it (the default in scripts)");
+    .option("--wait", `wait until ${until} (the default in a terminal)`)
+    .option("--no-wait", "return as soon as the masters have recorded the request (the default in scripts)");
 }
 
 export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {

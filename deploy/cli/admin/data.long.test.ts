@@ -41,7 +41,7 @@ describe("drumline data", () => {
 
     const planned = await drumline("data", "shrink", ...place, "--shard", String(SHARD));
     assert.equal(planned.code, 1, planned.stderr);
-    assert.match(planned.stdout, /would be the only member[\s\S]*removed for ever: 1, 2[\s\S]*nothing was changed/);
+    assert.match(planned.stdout, /would be the only member[\s\S]*removed permanently: 1, 2[\s\S]*nothing was changed/);
     const again = await drumline("data", "shrink", ...place, "--shard", "1", "--yes", "--dry-run", "--json");
     assert.deepEqual([JSON.parse(again.stdout).done, again.code], [false, 0]);
     const done = await drumline("data", "shrink", ...place, "--shard", "1", "--yes", "--json");

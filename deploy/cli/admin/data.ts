@@ -104,10 +104,10 @@ function shrinkText(report: ShrinkReport): string[] {
   return [
     `shard ${shardId}: replica ${replicaId} on host ${hostId} ${done ? "is" : "would be"} the only member`,
     `  members before: ${membersText(before)} (lineage ${before.lineage}, membership ${before.configChangeIndex})`,
-    `  removed for ever: ${gone.join(", ")}; if they come back they fence themselves as soon as they meet a member`,
-    `  its log ends at index ${lastIndex}, term ${lastTerm}; ${uncommittedEntries} entries behind ${commit}, of which`,
-    "  it is not known whether they were committed, count from now on",
-    "  lost is what was acknowledged without this replica: compare last term and index of all survivors first",
+    `  removed permanently: ${gone.join(", ")}; if they come back they fence themselves as soon as they meet a member`,
+    `  its log ends at index ${lastIndex}, term ${lastTerm}; the ${uncommittedEntries} entries after index ${commit}`,
+    "  were not known to be committed, and now count as committed",
+    "  writes acknowledged without this replica are lost: first compare the last term and index of all survivors",
     done ? "start its host; masters then add the missing replicas" : "nothing was changed: run it again with --yes",
   ];
 }
@@ -157,7 +157,7 @@ function reconfigureText(report: ReconfigureReport): string[] {
     hasQuorum
       ? "  the survivors are a quorum: no acknowledged write is lost"
       : "  the survivors are not a quorum: writes that only the other members have are lost; keep those switched off",
-    done ? "start this host, and give the same command on the other survivors" : "nothing was changed: add --yes",
+    done ? "start this host, and run the same command on the other survivors" : "nothing was changed: add --yes",
   ];
 }
 
@@ -189,7 +189,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
   output.line(`shard ${shardId}: replica ${replicaId} ${done ? "is" : "would be"} made from the export`);
   output.line(`  app ${app || "(by code)"}, index ${index}, term ${term}, of ${new Date(exportedAtMs).toISOString()}`);
   output.line(
-    `  members: ${membersText(after)}, lineage ${after.lineage}; before: ${membersText(before)}, gone for ever`,
+    `  members: ${membersText(after)}, lineage ${after.lineage}; before: ${membersText(before)}, removed permanently`,
   );
   output.line("  what was written after the export is lost");
   if (replaced.length > 0) output.line(`  removed here: replica ${replaced.join(", ")}`);

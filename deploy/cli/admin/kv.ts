@@ -165,7 +165,7 @@ export function valueFields(value: Uint8Array | undefined): {
 async function write(output: Output, client: ShardClient, shardId: number, call: KvCall): Promise<number> {
   const { key, timeoutMs } = call;
   const answer = await client.propose(shardId, encodeKvCommand(commandOf(call)), { timeoutMs });
-  const status = STATUS_TEXT[answer.value] ?? `status ${answer.value}`;
+  const status = STATUS_TEXT[answer.value] ?? `unknown kv status ${answer.value}`;
   const done = answer.value === KvStatus.Ok;
   const extra = extraOf(call, answer);
   if (output.json) output.object({ shardId, key, status, index: answer.index, ...extra });
@@ -213,7 +213,7 @@ function commandOf(call: KvCall): KvCommand {
   const value = givenValue(call);
   const bytes = kvBytes(key);
   if (bytes.length > 0xffff)
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `key of ${bytes.length} bytes, at most 65535`);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `the key is too long: ${bytes.length} bytes, at most 65535`);
   switch (verb) {
     case "delete":
       return { op: "delete", key: bytes };

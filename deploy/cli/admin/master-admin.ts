@@ -21,7 +21,7 @@ export async function addMaster(call: Call, word: string, flags: MasterOrderFlag
   await change(call, { action: "add", raftAddress, flags });
   if (flags.dryRun === true) return;
   call.output.note(`start it${howToStart(raftAddress)}`);
-  call.output.note(`and name it in masters of drumline.yaml, where masters and NodeHosts read it`);
+  call.output.note("and add it to the masters setting in drumline.yaml on all masters and hosts");
   if (flags.wait === true) await untilVoter(call, raftAddress);
 }
 
@@ -59,7 +59,7 @@ export async function replaceMaster(
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
-      await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is removed permanently`] });
+      await tell(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
     }
     call.output.note(`start the new one${howToStart(next)}`);
     if (!dry) {
@@ -73,7 +73,7 @@ export async function replaceMaster(
 /** The command cannot know how the deployment runs its masters. */
 function howToStart(raftAddress: string): string {
   const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
-  return `, unless it waits already: drumline serve on its machine, or where masters run without serve, ${alone}`;
+  return `, unless it is already running: use drumline serve on its machine, or for a standalone master, ${alone}`;
 }
 
 /**
@@ -144,7 +144,7 @@ async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: strin
       return;
     }
     if (performance.now() > endMs) {
-      const what = `${raftAddress} has no vote yet: start it, then give the same order again (or a longer --timeout)`;
+      const what = `${raftAddress} has no vote yet: start it, then repeat this command (or use a longer --timeout)`;
       throw new OpError("DL_ERR_TIMEOUT", what);
     }
     await sleep(POLL_MS);

@@ -27,7 +27,7 @@ export interface RecoverFlags extends OrderFlags {
 /** `settings`: settings of the master that will run in the directory. */
 export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
-  if (ways !== 1) throw invalid("say one of --from <backup>, --survivor, --confirm");
+  if (ways !== 1) throw invalid("specify one of --from <backup>, --survivor, --confirm");
   if (flags.survivor === true) return await shrink(call, flags, settings);
   if (flags.from !== undefined) return await rebuild(call, flags, settings);
   await confirm(call, flags);
@@ -47,7 +47,7 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
   const { index, exportedAtMs, after, done } = report;
   const plan = [
     `master ${replicaId} at ${raftAddress} is made in ${values.data}, the only one, with lineage ${after.lineage}`,
-    `it knows what the backup of ${new Date(exportedAtMs).toISOString()} knew (index ${index})`,
+    `it has the state of the backup from ${new Date(exportedAtMs).toISOString()} (index ${index})`,
   ];
   await tell(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
@@ -61,7 +61,7 @@ async function freeId(from: string): Promise<number> {
 }
 
 const IDS_APART = 1_000;
-const NEXT = "start it with drumline master, look at what it says, then: drumline master recover --confirm";
+const NEXT = "start it with drumline master, review its status, then run: drumline master recover --confirm";
 
 async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
@@ -69,8 +69,8 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
   const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD, dryRun });
   const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
   const plan = [
-    `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are out for ever`,
-    `its log ends at index ${lastIndex}, term ${lastTerm}; ${uncommittedEntries} behind ${commit} count from now on`,
+    `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are removed permanently`,
+    `its log ends at index ${lastIndex}, term ${lastTerm}; the ${uncommittedEntries} entries after index ${commit} now count as committed`,
   ];
   await tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
@@ -94,7 +94,9 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
   if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
     output.line(
-      reply.confirmed ? "confirmed: masters plan again; add others with drumline master add" : "nothing to do",
+      reply.confirmed
+        ? "confirmed: the masters resume scheduling; add more masters with drumline master add"
+        : "nothing to do",
     );
 }
 

@@ -85,7 +85,7 @@ export function orderCode({ yes, dryRun }: Confirmation): number {
 
 /** Prints a note if nothing was changed, and returns the exit code. */
 export function confirmedCode(output: Output, flags: Confirmation): number {
-  if (isDryRun(flags)) output.note("nothing was changed: say --yes to do it");
+  if (isDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
   return orderCode(flags);
 }
 
@@ -180,8 +180,8 @@ export async function acknowledge(
   const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
   const plan = hostIds.map((hostId) => {
     return undo
-      ? `${hostId} counts again`
-      : `${hostId} is taken for lost until it is heard again: ${reasons.get(hostId)}`;
+      ? `${hostId} is no longer treated as lost`
+      : `${hostId} is treated as lost until it reports again: ${reasons.get(hostId)}`;
   });
   await tell(output, { hostIds, undo, dryRun: false, plan });
 }
@@ -222,7 +222,7 @@ export async function releaseShard({ output, admin }: Call, word: string, flags:
 function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
   if (output.json) output.object({ shardId, holdUntilMs });
   else if (holdUntilMs === 0) output.line(`shard ${shardId} is not held any more`);
-  else output.line(`shard ${shardId} is left alone until ${new Date(holdUntilMs).toISOString()}`);
+  else output.line(`shard ${shardId} is on hold until ${new Date(holdUntilMs).toISOString()}`);
 }
 
 export async function deleteShard({ output, admin }: Call, word: string, flags: OrderFlags): Promise<number> {
@@ -259,7 +259,7 @@ export async function changeShard(
     return;
   }
   if (flags.name !== undefined || flags.revision !== undefined) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision are of one shard: name it");
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision apply to a single shard: specify the shard");
   }
   const changed = await admin.changeShards({ named, app, place }, change);
   const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
@@ -292,7 +292,7 @@ export async function moveReplica(
   await tell(output, { shardId, replicaId, operationId, dryRun, plan });
   if (dryRun || operationId === 0) return undefined;
   if (flags.wait === true) return await waitForOperation(output, admin, String(operationId));
-  output.note(`drumline op wait ${operationId} waits for its end`);
+  output.note(`drumline op wait ${operationId} waits for it to finish`);
   return undefined;
 }
 

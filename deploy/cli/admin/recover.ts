@@ -69,15 +69,15 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
 
 function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
   const survivor = flags.survivor === undefined ? 0 : count("survivor", flags.survivor);
-  if (survivor !== 0 && words.length !== 1) throw invalid("--survivor is of one shard: name it");
+  if (survivor !== 0 && words.length !== 1) throw invalid("--survivor applies to a single shard: specify the shard");
   return words.map((shard) => ({ shard, survivor }));
 }
 
 /** Requires the number of shards instead of "y", so that the operator has read it. */
 async function confirm(shards: number): Promise<void> {
   const words = `recover ${shards}`;
-  const typed = await ask(`type "${words}" to go on: `, "--yes <hash>, as --dry-run tells it");
-  if (typed !== words) throw invalid(`typed was ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
+  const typed = await ask(`type "${words}" to continue: `, "--yes <hash>, with the hash that --dry-run prints");
+  if (typed !== words) throw invalid(`you typed ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
 }
 
 /** Rejects if one of the operations was not successful. */
@@ -130,7 +130,8 @@ interface PlanFile {
 }
 
 async function readPlan(path: string, words: readonly string[]): Promise<PlanFile> {
-  if (words.length > 0) throw invalid("shards are named beside --plan, which names its own");
+  if (words.length > 0)
+    throw invalid("shard arguments cannot be combined with --plan, because the plan file lists the shards");
   let parsed: unknown;
   try {
     parsed = JSON.parse(await readFile(path, "utf8"));

@@ -1,4 +1,5 @@
 /** `shard scrub`: starts a comparison of replica states and waits for its result. */
+import type { ScrubResult } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
@@ -19,18 +20,37 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
     ...audit(flags),
     ...UNTIL_DONE,
     onProgress({ checked, total }) {
-      if (checked !== shown && !output.json) output.line(`${checked} of ${total} shards compared`);
+      if (checked !== shown && !output.json) output.line(`${checked} of ${total} shards processed`);
       shown = checked;
     },
   });
-  const { total, equal, whole, findings } = result;
+  const { whole, findings } = result;
   if (output.json) output.object(result);
   else {
     const rows = findings.map((f) => [f.shardId, f.verdict, f.index, f.text]);
     if (rows.length > 0) output.table(["SHARD", "VERDICT", "INDEX", "WHY"], rows);
-    output.line(`${equal} of ${total} shards are equal on all replicas${whole ? "" : "; the run was broken off"}`);
+    output.line(scrubSummary(result));
   }
   return whole && findings.every((f) => f.verdict === "unchecked") ? EXIT.ok : EXIT.failed;
+}
+
+/** A shard that cannot be compared, such as one with a single replica, is neither equal nor a failure. */
+export function scrubSummary({
+  total,
+  equal,
+  whole,
+  findings,
+}: Pick<ScrubResult, "total" | "equal" | "whole" | "findings">): string {
+  // A shard can have several findings.
+  const bad = new Set(findings.filter((f) => f.verdict !== "unchecked").map((f) => f.shardId)).size;
+  const rest = total - equal - bad;
+  const parts = [
+    !whole && "the scrub was interrupted",
+    bad === 0 ? "no damage or differences reported" : `${bad} of ${total} shards have damaged or differing replicas`,
+    equal > 0 && `${equal} of ${total} shards are equal on all replicas`,
+    rest > 0 && `${rest} of ${total} shards were not fully compared${whole ? " (see above)" : ""}`,
+  ];
+  return parts.filter(Boolean).join("; ");
 }
 
 async function release({ output, admin }: Call, words: readonly string[], flags: OrderFlags): Promise<number> {

@@ -12,9 +12,9 @@ export interface DefaultsFlags extends MemberFlags, OrderFlags {
 /** The options have no default values, because the masters fill in those that are absent. */
 export function withMemberFlags(command: Command): Command {
   return command
-    .option("--voters <number>", "voters per shard (3, unless shard defaults has changed it)")
+    .option("--voters <number>", "voters per shard (default: 3, or the value set by `shard defaults`)")
     .option("--non-voters <number>", "non-voting replicas per shard")
-    .option("--witnesses <number>", "members per shard that vote and hold no data")
+    .option("--witnesses <number>", "witnesses per shard, which vote but hold no data")
     .option("--place <rule...>", "placement rules, such as vary=zone or leader=zone=a; see docs/operate/placement.md")
     .option("--no-place", "no placement rules");
 }

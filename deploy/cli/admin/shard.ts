@@ -121,7 +121,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
     return;
   }
   for (const line of shard.reason.split("\n")) output.line(output.named(line));
-  output.line(`revision ${shard.revision} of what is wanted of it`);
+  output.line(`specification revision ${shard.revision}`);
   const { writesPerSecond, readsPerSecond, bytesPerSecond } = shard;
   const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${bytesText(bytesPerSecond)}/s`;
   output.line(`load: ${rates}; size: ${sizeText(shard)}`);

@@ -51,7 +51,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
   // Only the leader knows their state. If another master answers, no leader could be asked.
   const unknown =
-    mode === "following" ? "their state is known to a leader only" : "their state is not known without NATS";
+    mode === "following" ? "only the leading master knows their state" : "their state is not known without NATS";
   output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);
   for (const line of [...stalledReplicas, ...shardNotes])
     output.line(`           ${output.paint("yellow", output.named(line))}`);
@@ -278,7 +278,7 @@ export async function showPlan(output: Output, admin: MasterClient, flags: PlanF
   await output.learnNames(plan);
   const { actions, notDone, shards, healthyShards } = plan;
   for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
-  output.line(`${healthyShards} shards are healthy, ${shards.length} have something to tell`);
+  output.line(`${healthyShards} shards are healthy, ${shards.length} have problems or changes in progress`);
   if (shards.length > 0) {
     output.line("");
     output.table(

@@ -22,7 +22,7 @@ export async function splitShard(
   await tell(output, { ...split, dryRun });
   if (dryRun) return undefined;
   if (flags.wait === true) return await waitForOperation(output, admin, String(split.operationId));
-  output.note(`drumline op wait ${split.operationId} waits for its end`);
+  output.note(`drumline op wait ${split.operationId} waits for it to finish`);
   return undefined;
 }
 

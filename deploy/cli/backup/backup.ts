@@ -71,7 +71,7 @@ export async function listBackups(call: Call, directory: string | undefined): Pr
     output.table(
       ["BACKUP", "STATE", "SHARDS", "DIRECTORY", ...(isSpread ? ["MASTER"] : [])],
       backups.map(({ id, state, mastersOnly, saved, shards, directory: where, masterId }) => {
-        const size = mastersOnly ? "only 0" : `${saved} of ${shards || "?"}`;
+        const size = mastersOnly ? "masters only" : `${saved} of ${shards || "?"}`;
         const master = isSpread ? [masterId ?? (where === "" ? "" : "all")] : [];
         return [id, stateCell(state), size, where || "(download)", ...master];
       }),

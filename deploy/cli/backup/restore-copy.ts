@@ -163,13 +163,18 @@ function cautions(copy: Copy, masters: MasterView): string[] {
   const hasIt = ({ shardId }: { readonly shardId: ShardId }): boolean => original.shardIds.includes(shardId);
   const whole = [...masters.keyspaces.values()].find(({ ranges }) => ranges.some(hasIt));
   if (whole === undefined || whole.ranges.length === order.shards) return [paused, REPEATED_IDS, ...momentLines(copy)];
-  return [paused, `it lacks the objects of the other shards of ${whole.name}: a message to one would create it here`];
+  return [
+    paused,
+    `it lacks the objects of the other shards of ${whole.name}: a message to such an object would create it here`,
+  ];
 }
 
 export function momentLines({ backup, original, order, holdsObjects }: Copy): string[] {
   if (!holdsObjects || order.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
     return [];
-  return [`warning: the shards of ${original.what} were not saved at one moment, so messages may be lost or repeated`];
+  return [
+    `warning: the shards of ${original.what} were not saved at the same point in time, so messages may be lost or repeated`,
+  ];
 }
 
 /** Sends what the copy lacks, and resolves to its shards when they have all their voters. */

@@ -17,7 +17,7 @@ export interface RestoreFlags extends CopyFlags {
   readonly everything?: boolean;
 }
 
-const NOTHING = "nothing was restored; to undo a mistake or a deletion, say --keyspace <name> --as <new name>";
+const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --keyspace <name> --as <new name>";
 
 /** Returns exit code 1 unless it has restored something, and every shard that it was meant to. */
 export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {

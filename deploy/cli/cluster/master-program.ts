@@ -60,7 +60,10 @@ async function untilMember(
     const unsure = founds ? await notVacant(masters.filter((address) => address !== raftAddress)) : [];
     if (founds && unsure.length === 0) return undefined;
     if (growth !== undefined && known !== undefined) {
-      logger.warn({ deploymentId }, "the deployment has masters already, so the order in this directory is dropped");
+      logger.warn(
+        { deploymentId },
+        "the deployment already has masters, so this directory's request to found it is ignored",
+      );
       await removeGrowth(data);
     }
     if (founds) onWaiting(`before it founds the deployment, it must know that no master runs at ${unsure.join(", ")}`);
@@ -78,7 +81,7 @@ async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
 function whyWaiting(known: KnownMasters | undefined, others: readonly string[]): string {
   if (known === undefined) {
     const order = "a deployment begins with drumline cluster found or drumline cluster grow on its first machine";
-    return `no master answers at ${others.join(", ")} (do the certificates fit?); ${order}`;
+    return `no master answers at ${others.join(", ")} (do the certificates match?); ${order}`;
   }
   if (!known.led) return "the other masters have no leader";
   if (known.members.some((member) => member.raftAddress === raftAddress)) {

@@ -65,7 +65,7 @@ export async function giveOrder(
   const { data, masters = [], deploymentId: named } = values;
   const [first] = masters;
   if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
-    const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer do not survive the loss of one`;
+    const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
     throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${masters.length} machines, ${expected}`);
   }
   checkMachines(masters);
@@ -73,7 +73,7 @@ export async function giveOrder(
     const doubts = await checkGrowth({ ...config, values: { ...values, deploymentId } }, resolve);
     for (const doubt of doubts) output.note(`warning: ${escaped(doubt)}`);
     if (doubts.length === 0 || confirm === undefined) return;
-    if (await confirm(`After this, ${data} never runs as one process again. Go on? [y/N] `)) return;
+    if (await confirm(`After this, ${data} never runs as one process again. Continue? [y/N] `)) return;
     throw new OpError("DL_ERR_ABORTED", `${data} is unchanged`);
   };
   const order = { data, first, named, beforeMove };

@@ -156,7 +156,7 @@ async function grow({ output, shards, storage, config, settings, logger, life }:
   if (shards !== undefined && growth?.kind !== "found") {
     logger.info(
       { shards },
-      "--shards counts only on the first machine, when the deployment begins: see drumline keyspace change",
+      "--shards applies only on the first machine, when the deployment begins: see drumline keyspace change",
     );
   }
   if (growth === undefined) return;

@@ -8,7 +8,7 @@ import { OpError } from "../../../shared/errors.js";
  */
 export async function ask(question: string, instead: string): Promise<string> {
   if (!process.stdin.isTTY) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `no terminal to ask at: say ${instead}`);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `cannot ask for confirmation without a terminal: pass ${instead}`);
   }
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   try {

@@ -46,7 +46,7 @@ export function failureReportOf(error: unknown, { json, helpCommand, help }: Ask
   if (error.exitCode === 0) return { text: "", exitCode: EXIT.ok };
   const isVerbMissing = error.code === "commander.help";
   if (isVerbMissing && !json) return { text: help, exitCode: EXIT.usage };
-  const message = isVerbMissing ? "a verb is missing" : error.message.replace(/^error: /, "");
+  const message = isVerbMissing ? "a subcommand is missing" : error.message.replace(/^error: /, "");
   const { code, outcome, retryable } = new OpError("DL_ERR_INVALID_ARGUMENT");
   const text = failureText({ code, message, hint: helpCommand, outcome, retryable }, json);
   return { text, exitCode: EXIT.usage };

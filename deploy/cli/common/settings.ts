@@ -26,14 +26,10 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
   }
   command.option("--http <address>", "same as --http-address");
   if (kind !== "master") {
-    command.option(
-      "--label <key=value>",
-      "adds one label to `labels`, or replaces it there; may be given several times",
-      gathered,
-    );
+    command.option("--label <key=value>", "add a label to `labels`, or override one (repeatable)", gathered);
     command.option(
       "--app-module <path>",
-      "adds one app module to kv, kv-disk and `apps`; may be given several times",
+      "load an app module in addition to kv, kv-disk and `apps` (repeatable)",
       gathered,
     );
   }

@@ -51,9 +51,12 @@ export function verdictOf(report: DemoReport): Verdict {
     if (!holds) problems.push(problem);
   };
   need(report.lostWrites === 0, `${report.lostWrites} acknowledged writes are lost`);
-  need(report.doubleWrites === 0, `${report.doubleWrites} writes are there that must not be, or twice`);
+  need(report.doubleWrites === 0, `${report.doubleWrites} writes are duplicated or unexpected`);
   need(report.ackedWrites > ACKED_MIN, `only ${report.ackedWrites} writes were acknowledged, expected > ${ACKED_MIN}`);
-  need(report.shardsAtStrength === report.shards, `${report.shardsAtStrength} of ${report.shards} shards at strength`);
+  need(
+    report.shardsAtStrength === report.shards,
+    `${report.shardsAtStrength} of ${report.shards} shards fully replicated`,
+  );
   need(report.replicasEqual, "replicas of a shard differ");
   return { ok: problems.length === 0, problems };
 }

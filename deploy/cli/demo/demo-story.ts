@@ -156,11 +156,11 @@ export class DemoStory {
       limitMs: START_LIMIT_MS,
       everyMs: 200,
     });
-    await this.#limit.until("all shards at strength", () => this.#atStrength(), {
+    await this.#limit.until("all shards fully replicated", () => this.#atStrength(), {
       limitMs: START_LIMIT_MS,
       everyMs: 100,
     });
-    this.#view.done(`${count} kv shards of ${voters} voters are at strength`);
+    this.#view.done(`${count} kv shards of ${voters} voters are fully replicated`);
   }
 
   async #startWriters(): Promise<void> {
@@ -222,8 +222,11 @@ export class DemoStory {
     this.#view.phase("repairing: every shard gets a new third voter");
     this.#mark("repair");
     const repaired = (): Promise<boolean> => this.#atStrength();
-    const took = await this.#soft("all shards at strength again", repaired, { sinceMs: kill.atMs, limitMs: 90_000 });
-    if (took !== NOT_MEASURED) this.#view.done(`all shards at strength again, none on ${kill.victim.name}`);
+    const took = await this.#soft("all shards fully replicated again", repaired, {
+      sinceMs: kill.atMs,
+      limitMs: 90_000,
+    });
+    if (took !== NOT_MEASURED) this.#view.done(`all shards fully replicated again, none on ${kill.victim.name}`);
     return took;
   }
 
@@ -266,7 +269,9 @@ export class DemoStory {
    */
   async #hangHost(): Promise<number> {
     const { victim, leaders } = await this.#busiestHost();
-    this.#view.phase(`the state machines of ${victim.name} hang; it leads ${leaders} shards, and its process lives`);
+    this.#view.phase(
+      `the state machines of ${victim.name} hang; it leads ${leaders} shards, and its process is still running`,
+    );
     for (const ledger of this.#load.ledgers) ledger.forgetGaps();
     const sinceMs = performance.now();
     victim.process.signal("SIGUSR2");
@@ -283,8 +288,8 @@ export class DemoStory {
       return true;
     };
     const took = await this.#soft("the stalled replicas are replaced", isReplaced, { sinceMs, limitMs: 90_000 });
-    if (took !== NOT_MEASURED) this.#view.done(`all shards at strength again, none on ${victim.name}`);
-    this.#view.phase(`restarting ${victim.name}, which cures it`);
+    if (took !== NOT_MEASURED) this.#view.done(`all shards fully replicated again, none on ${victim.name}`);
+    this.#view.phase(`restarting ${victim.name}, which clears the hang`);
     await victim.process.stop();
     await this.#cluster.restartHost(victim);
     this.#load.setHosts(this.#hostAddresses());
@@ -293,7 +298,7 @@ export class DemoStory {
 
   async #verify(): Promise<Proof> {
     const { voters } = this.#options;
-    this.#view.phase("clients go on writing to the repaired shards");
+    this.#view.phase("clients keep writing to the repaired shards");
     const enough = async (): Promise<boolean> => this.#load.totals().acked >= WRITES_MIN;
     await this.#soft(`${WRITES_MIN} writes are acknowledged`, enough, { sinceMs: 0, limitMs: 30_000 });
     this.#view.phase("stopping the clients");
@@ -325,7 +330,7 @@ export class DemoStory {
       for (const [at, state] of (await this.#strength()).entries()) if (typeof state !== "string") seen.add(at);
       return seen.size === this.#shardIds.length;
     };
-    await this.#soft("every shard is at strength", hasSeenAll, { sinceMs: 0, limitMs: 20_000 });
+    await this.#soft("every shard is fully replicated", hasSeenAll, { sinceMs: 0, limitMs: 20_000 });
     return seen.size;
   }
 

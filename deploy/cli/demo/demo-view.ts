@@ -102,7 +102,7 @@ class TextView implements DemoView {
 
   stayUp(hints: readonly string[]): void {
     this.#print("");
-    this.#print("It stays up until Ctrl-C, and clients go on writing. Try, in another terminal:");
+    this.#print("It stays up until Ctrl-C, and clients keep writing. Try, in another terminal:");
     for (const hint of hints) this.#print(`  ${hint}`);
   }
 
@@ -165,12 +165,12 @@ function reportLines(r: DemoReport): string[] {
   return [
     "",
     `  host death detected after    ${seconds(r.detectedMs)} (down-after ${seconds(r.downAfterMs)})`,
-    `  all shards at strength after ${seconds(r.repairedMs)}`,
+    `  all shards repaired after    ${seconds(r.repairedMs)}`,
     `  master failover              ${seconds(r.masterFailoverMs)}, ${finished}`,
     `  largest gap between writes   ${r.maxWriteGapMs} ms, at the ${r.maxWriteGapDuring} (${goal})`,
     `  hanging host replaced after  ${seconds(r.hangRepairedMs)}, largest gap between writes ${r.hangWriteGapMs} ms`,
     `  writes                       ${writes}, ${r.doubleWrites} double`,
-    `  shards at strength           ${strength}`,
+    `  shards fully replicated      ${strength}`,
     "",
   ];
 }

@@ -37,7 +37,7 @@ test("a module is read again after each change, also in the files that it import
   write("bank.mjs", 'export default { app: { name: "own", kind: "memory", create() {} } };');
   assert.equal((await checkModule(join(directory, "bank.mjs"))).app, "own");
   write("objects.mjs", "process.exit(1);");
-  await assert.rejects(checkModule(file), { code: "DL_ERR_APP_INVALID", message: /ends its process/ });
+  await assert.rejects(checkModule(file), { code: "DL_ERR_APP_INVALID", message: /exits the process/ });
   write("objects.mjs", "export const nothing = 1;");
   await assert.rejects(checkModule(file), { code: "DL_ERR_APP_INVALID", message: /export "app" is missing/ });
   await assert.rejects(checkModule(join(directory, "x.mjs")), { code: "DL_ERR_APP_UNKNOWN" });

@@ -38,7 +38,7 @@ export async function checkModule(path: string, stop?: AbortSignal): Promise<Che
     errors += text;
   });
   const ended = once(child, "close").then((): Found => {
-    const what = child.killed ? `has not loaded within ${LIMIT_MS / 1_000} s` : "ends its process";
+    const what = child.killed ? `has not loaded within ${LIMIT_MS / 1_000} s` : "exits the process while loading";
     return { code: "DL_ERR_APP_INVALID", detail: `${path} ${what}${errors.trim() && `: ${errors.trim()}`}` };
   });
   const found = await Promise.race([ended, new Promise<Found>((resolve) => child.once("message", resolve))]);

@@ -29,7 +29,7 @@ export class DevHosts {
   async revive(): Promise<boolean> {
     for (const host of this.ended) {
       if (this.#stop.aborted) return false;
-      this.#output.note(`${host.name} has ended and is started again; its log is ${host.process.logPath}`);
+      this.#output.note(`${host.name} exited and is being restarted; its log is ${host.process.logPath}`);
       if (!(await this.#start(host))) return false;
       this.#tell("restarted", `${host.name} runs again`);
     }

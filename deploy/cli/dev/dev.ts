@@ -103,7 +103,7 @@ async function follow({ output, cluster, stop }: Running, path: string, first: C
       if (typeof checked !== "string") {
         sources.replace(checked.files);
         isDone = await hosts.restartAll();
-      } else if (checked !== problem) output.note(`${checked}\nThe hosts go on with the previous version.`);
+      } else if (checked !== problem) output.note(`${checked}\nThe hosts keep running the previous version.`);
       problem = typeof checked === "string" ? checked : "";
       isOutdated = !isDone;
     } else isDone = await hosts.revive();

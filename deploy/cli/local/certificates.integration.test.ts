@@ -74,9 +74,9 @@ test("wrong names are refused before anything is made", async () => {
     [["10.0.0.256"], undefined, /expected a name/],
     [["a=zürich"], undefined, /"zürich", expected a name in ASCII/],
     [[""], undefined, /machine is ""/],
-    [["a", "A"], undefined, /two things would have the name A/],
-    [["admin"], undefined, /two things would have the name admin/],
-    [["ca.key"], undefined, /two things/],
+    [["a", "A"], undefined, /two certificates or files would have the name A/],
+    [["admin"], undefined, /two certificates or files would have the name admin/],
+    [["ca.key"], undefined, /two certificates or files/],
     [["x".repeat(65)], undefined, /longer than 64/],
     [["a"], ["ann=boss"], /one of the roles/],
   ] as const) {

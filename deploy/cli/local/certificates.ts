@@ -90,7 +90,7 @@ export async function runCertificates(
       );
     if (before !== undefined && before.kind !== kind) output.note(changeOfKind(directory, name, before));
   }
-  output.note("The certificates end in 365 days; the same command renews them.");
+  output.note("The certificates expire in 365 days; the same command renews them.");
   output.note(
     `Give each machine its own directory, and --tls-dir ${shellWord(directory)}. Keep ca.key off the machines.`,
   );
@@ -161,7 +161,8 @@ function checkNames(orders: readonly Order[]): void {
         `${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`,
       );
     }
-    if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name)) throw invalid(`two things would have the name ${name}`);
+    if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name))
+      throw invalid(`two certificates or files would have the name ${name}`);
     seen.add(name.toLowerCase());
   }
 }

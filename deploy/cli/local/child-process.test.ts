@@ -33,7 +33,7 @@ test("a child that ends before it is ready is a failure that contains its last o
   const child = await run(t, 'console.error("drumline: DL_ERR_X: broken"); process.exitCode = 2;');
   await assert.rejects(child.ready(), (error) => {
     assert.ok(error instanceof ClusterFailure);
-    assert.match(error.message, /^child ended before it was ready \(exit code 2\):[\s\S]*DL_ERR_X: broken/);
+    assert.match(error.message, /^child exited before it was ready \(exit code 2\):[\s\S]*DL_ERR_X: broken/);
     return true;
   });
 });

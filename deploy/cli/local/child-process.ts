@@ -131,10 +131,10 @@ export class DrumlineProcess {
     void Promise.all([stdout, stderr].map((lines) => lines && once(lines, "close"))).then(() => closeSync(log));
     return new Promise((resolve, reject) => {
       const fail = (what: string): void => reject(new ClusterFailure(`${this.name} ${what}${this.#lastWords()}`));
-      const timer = setTimeout(() => fail(`said nothing within ${limitMs / 1000} s`), limitMs);
+      const timer = setTimeout(() => fail(`printed nothing within ${limitMs / 1000} s`), limitMs);
       void this.exited.then(({ code, signal }) => {
         clearTimeout(timer);
-        fail(`ended before it was ready (${signal ?? `exit code ${code}`})`);
+        fail(`exited before it was ready (${signal ?? `exit code ${code}`})`);
       });
       stdout?.on("line", (line) => {
         onLine?.(line);

@@ -11,6 +11,9 @@ test("config print warns of ports that other machines reach without certificates
     return notes.join("\n");
   };
   assert.equal(await notesOf({}), "");
-  assert.match(await notesOf({ listenHost: "0.0.0.0" }), /^warning: whoever reaches 0\.0\.0\.0 .* no certificates/);
+  assert.match(
+    await notesOf({ listenHost: "0.0.0.0" }),
+    /^warning: anyone who can reach 0\.0\.0\.0 .* no certificates/,
+  );
   assert.equal(await notesOf({ listenHost: "0.0.0.0", tlsCa: "a", tlsCert: "b", tlsKey: "c" }), "");
 });

@@ -24,7 +24,7 @@ export async function runConfigPrint(
   const open = openAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
   if (open.length > 0) {
     const where = [...new Set(open)].join(" or ");
-    output.note(`warning: whoever reaches ${where} may do everything: there are no certificates (tlsDir)`);
+    output.note(`warning: anyone who can reach ${where} has full access: there are no certificates (tlsDir)`);
   }
   const rows = describeConfig(loaded);
   const shown = rows.map((row) => (missing.has(row.key) ? { ...row, value: "", origin: "missing" } : row));

@@ -52,7 +52,8 @@ function masterAddresses(text: string): string[] {
   if (masters.length > MASTERS_MAX) throw invalid(`${masters.length} masters, expected 1 to ${MASTERS_MAX}, usually 3`);
   for (const address of masters) checkAddress("masters", address);
   for (const [i, a] of masters.entries()) {
-    if (portOf(a) < 1 || portOf(a) > 65_533) throw invalid(`port of master ${a}, expected 1 to 65533`);
+    if (portOf(a) < 1 || portOf(a) > 65_533)
+      throw invalid(`the port of master ${a} is out of range, expected 1 to 65533`);
     for (const b of masters.slice(i + 1)) {
       const apart = Math.abs(portOf(a) - portOf(b));
       if (hostOf(a) !== hostOf(b) || apart >= PORTS_PER_PROCESS) continue;

@@ -35,12 +35,12 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
   if (messages > 0 && !force) {
     const what = `${messages} messages of the backup have not run yet, and the export would lack them`;
-    throw new OpError("DL_ERR_UNSAFE", `${what}: say --force, or use restore --as, which keeps them`);
+    throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   const effects = [...works.values()].reduce((sum, work) => sum + work.effects, 0);
   if (effects > 0 && !force) {
     const what = `${effects} effects of the backup have not finished, and the export would lack them`;
-    throw new OpError("DL_ERR_UNSAFE", `${what}: say --force, or use restore --as, which keeps them`);
+    throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   return (async function* records() {
     for (const [shardId, work] of works) {

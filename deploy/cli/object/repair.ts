@@ -76,7 +76,7 @@ function selectionOf({ type, key }: Named, name: string | undefined): TaskSelect
 }
 
 function finish({ output }: Call, flags: RepairFlags): number {
-  if (isDryRun(flags) && !output.json) output.note("nothing was changed: say --yes to do it");
+  if (isDryRun(flags) && !output.json) output.note("nothing was changed: add --yes to confirm");
   return orderCode(flags);
 }
 

@@ -186,8 +186,8 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
   for (const { type, key } of conflicts) output.line(escaped(`not replaced: ${type} ${JSON.stringify(key)}`));
   for (const object of droppedWork) note("dropped unfinished effects or awaited replies", object);
   const why = replace
-    ? "were changed meanwhile, or stand twice in the file, or were written by an interrupted run"
-    : "exist already (--replace overwrites them)";
+    ? "were changed meanwhile, or occur twice in the file, or were written by an interrupted run"
+    : "exist already and were left unchanged (a repeated import needs no --replace; use it only to overwrite them)";
   const parts = [
     dryRun
       ? `${checked} objects can be imported into keyspace ${keyspace}`

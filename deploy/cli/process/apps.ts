@@ -27,7 +27,7 @@ export async function loadApps(wanted: readonly string[]): Promise<App[]> {
     const app = isMain
       ? await mainApp(word.slice(AS_MAIN.length))
       : (builtin.get(word) ?? (await appOfFile(word, [...builtin.keys()])));
-    if (apps.has(app.name)) throw new OpError("DL_ERR_APP_INVALID", `${word}: app "${app.name}" is there already`);
+    if (apps.has(app.name)) throw new OpError("DL_ERR_APP_INVALID", `${word}: app "${app.name}" is already registered`);
     apps.set(app.name, app);
   }
   return [...apps.values()];

@@ -18,7 +18,7 @@ export function processEnv(output: Output, settings: MasterConfig | NodeHostConf
   const open = openAddresses(settings);
   if (open.length > 0) {
     const what =
-      "whoever reaches these addresses may do everything: there are no certificates (tlsCa, tlsCert, tlsKey)";
+      "anyone who can reach these addresses has full access: there are no certificates (tlsCa, tlsCert, tlsKey)";
     logger.warn({ addresses: open.join(" ") }, what);
   }
   return { env: createRealEnv({ logger, metrics: registry }), registry };

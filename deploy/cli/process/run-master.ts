@@ -186,7 +186,8 @@ export async function openMaster(context: MasterContext): Promise<Master> {
 
 /** Empty if the master can hear. */
 function whyDeaf({ connected, lostSubscription }: BusStatus): string {
-  if (lostSubscription !== undefined) return `cannot hear: NATS refuses the subscription to ${lostSubscription}`;
+  if (lostSubscription !== undefined)
+    return `not receiving messages: NATS refuses the subscription to ${lostSubscription}`;
   return connected ? "" : "not connected to NATS";
 }
 

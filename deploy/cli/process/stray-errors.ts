@@ -29,7 +29,10 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
   const onError = (error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void => {
     if (isOfApplication(stackOf(error), origin)) {
       count.add();
-      logger.error({ ...logFieldsOf(error), origin }, "the application left an error unhandled; the host goes on");
+      logger.error(
+        { ...logFieldsOf(error), origin },
+        "the application left an error unhandled; the host keeps running",
+      );
       // What `onError` itself leaves unhandled must not come back to it for ever.
       if (!isInHandler()) track?.(error, { kind: "stray" });
       return;

@@ -5,8 +5,8 @@ import type { Run } from "../common/call.js";
 import { configuredMasters } from "../common/masters.js";
 
 const ORDERS = {
-  found: "begin a new deployment in the empty directory of its first machine",
-  grow: "turn the directory of one stopped process into the first machine of several",
+  found: "create a new deployment in an empty data directory on its first machine",
+  grow: "convert a stopped single-process deployment into the first machine of a cluster",
 } as const;
 
 async function confirm(question: string): Promise<boolean> {
@@ -18,15 +18,15 @@ async function confirm(question: string): Promise<boolean> {
 export function addClusterVerbs(program: Command, run: Run): void {
   const cluster = program
     .command("cluster")
-    .description("prepare and watch a deployment that serve runs on several machines");
+    .description("set up and check a deployment that runs `serve` on several machines");
   for (const kind of ["found", "grow"] as const) {
     cluster
       .command(kind)
       .description(`${ORDERS[kind]}, and write drumline.yaml`)
       .option("--data <dir>", "data directory of the first machine in --masters")
       .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
-      .option("--nats <list>", "NATS servers; without them, serve runs nats-server beside each master")
-      .option("--tls-dir <dir>", "directory of the certificates, as all machines see it")
+      .option("--nats <list>", "external NATS servers (default: `serve` runs nats-server next to each master)")
+      .option("--tls-dir <dir>", "certificate directory, which must have the same path on all machines")
       .action((flags: ClusterFlags) =>
         run(async ({ output, configPath }) => {
           const { giveOrder } = await import("../cluster/orders.js");
@@ -37,8 +37,8 @@ export function addClusterVerbs(program: Command, run: Run): void {
   }
   cluster
     .command("status")
-    .description("say whether any one machine may be lost, and what is missing; exit with 1 if not")
-    .option("--wait", "wait until it may, and show the progress")
+    .description("check that the cluster can survive the loss of any one machine; if not, show why and exit with 1")
+    .option("--wait", "wait until the check passes, and show the progress")
     .action((flags: { readonly wait?: boolean }) =>
       run(async ({ output, admin, configPath }) => {
         const { showCluster } = await import("../cluster/status.js");

@@ -24,8 +24,8 @@ test("bash completes commands, and the options of the typed command", () => {
 test("--help shows the defaults of settings and the options of all commands", () => {
   const command = program.commands.find((one) => one.name() === "nodehost");
   const help = (command?.helpInformation() ?? "").replace(/\s+/g, " ");
-  assert.match(help, /--down-after <value> silence after which .*? \(default 5m\)/);
-  assert.match(help, /--apps <value> app modules to offer \(default kv,kv-disk\)/);
+  assert.match(help, /--down-after <value> how long a host .*? \(default 5m\)/);
+  assert.match(help, /--apps <value> app modules to load \(default kv,kv-disk\)/);
   assert.match(help, /Global Options: .*--json/);
   assert.equal(command?.opts()["downAfter"], undefined, "a default is no flag");
 });

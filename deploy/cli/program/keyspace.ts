@@ -48,7 +48,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program
     .command("keyspace")
     .description("create, show, change and delete keyspaces, which spread objects over shards");
-  withWaitFlags(withMemberFlags(keyspace.command("create <name>")), "the keyspace answers")
+  withWaitFlags(withMemberFlags(keyspace.command("create <name>")), "the keyspace accepts calls")
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects")
     .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
@@ -56,8 +56,11 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
       "--shards <number>",
       "number of shards, which can be raised later; auto lets the masters choose (default: 16)",
     )
-    .option("--change-log [size]", "keep a log for the change feed, of this size for each shard (4MiB); implies --wait")
-    .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
+    .option(
+      "--change-log [size]",
+      "enable the change feed, with a log of this size per shard (default 4MiB); implies --wait",
+    )
+    .option("--existing <shard...>", "use existing shards that already hold the objects, listed in slot order")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
   keyspace
@@ -70,20 +73,20 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
   keyspace
     .command("change <name>")
-    .description("change the number, the members or the placement of its shards, step by step, or its change log")
-    .option("--shards <number>", "split shards until there are so many; auto lets the masters choose")
-    .option("--allow-pause", "even if a split pauses its shard for more than 5 s")
-    .option("--wait", "wait until the keyspace has its shards")
+    .description("change a keyspace's shard count, replication, placement or change log")
+    .option("--shards <number>", "split shards until the keyspace has this many; auto lets the masters choose")
+    .option("--allow-pause", "allow splits that pause a shard for more than 5 s")
+    .option("--wait", "wait until the keyspace has the requested number of shards")
     .option("--voters <number>", "voters per shard")
     .option("--non-voters <number>", "non-voting replicas per shard")
-    .option("--witnesses <number>", "members per shard that vote and hold no data")
+    .option("--witnesses <number>", "witnesses per shard, which vote but hold no data")
     .option("--place <rule...>", "new placement rules, which replace the existing ones")
     .option("--no-place", "remove the placement rules")
     .option(
       "--change-log [size]",
-      "keep a log for the change feed, of this size for each shard (4MiB at first); off ends it",
+      "enable the change feed, with a log of this size per shard (initially 4MiB); off disables it",
     )
-    .option("--force", "even if there are not enough hosts")
+    .option("--force", "proceed even if there are not enough hosts")
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: ChangeFlags) => run((call) => changeKeyspace(call, name, flags))());
@@ -132,7 +135,7 @@ async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | un
   if (bound === undefined) return [];
   const { withKeyspace } = await import("../common/objects.js");
   const bytes = dryRun ? bound : await withKeyspace(call, name, (client) => client.setChangeLog(bound));
-  if (bytes === 0) return [`keyspace ${name} keeps no change log, and the cursors of its readers end`];
+  if (bytes === 0) return [`keyspace ${name} keeps no change log, and its readers' cursors become invalid`];
   return [`keyspace ${name} keeps a change log${bytes === true ? "" : ` of ${bytesText(bytes)} for each shard`}`];
 }
 

@@ -29,12 +29,12 @@ export function addMasterVerbs(master: Command, run: Run): void {
     .action(run(showMasters));
   asBackupVerb(master.command("backup"), run);
   ordered(master.command("recover"))
-    .description("recover after a permanent loss of most masters; give --data and --ports of the surviving master")
+    .description("recover after a permanent loss of most masters; pass --data and --ports of the surviving master")
     .option("--from <dir>", "restore this backup of shard 0 into an empty --data")
-    .option("--survivor", "make the stopped master with this --data the only one")
-    .option("--lineage <number>", "minimum lineage, if masters were recovered before")
+    .option("--survivor", "make the stopped master in --data the only master")
+    .option("--lineage <number>", "minimum lineage (recovery counter), if the masters were recovered before")
     .option("--confirm", "confirm the state of the running master, so that it resumes scheduling")
-    .option("--deployment <id>", "with --confirm: the id of the deployment, instead of the prompt")
+    .option("--deployment <id>", "with --confirm: the deployment id, which skips the prompt")
     .option("--yes", "with --from or --survivor: confirm the change")
     .action((flags: RecoverFlags, command: Command) =>
       run(async (call) => {

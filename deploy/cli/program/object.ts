@@ -21,7 +21,7 @@ function addInspectVerbs(object: Command, run: Run): void {
   const load = (): Promise<typeof import("../object/inspect.js")> => import("../object/inspect.js");
   object
     .command("status <keyspace>")
-    .description("show each shard's objects, open work and versions, and what is failing")
+    .description("show each shard's object count, pending tasks, versions and failures")
     .action((name: string) => run(async (call) => (await import("../common/objects.js")).showObjects(call, name))());
   object
     .command("get <keyspace> <type> <key>")
@@ -33,15 +33,15 @@ function addInspectVerbs(object: Command, run: Run): void {
     );
   object
     .command("call <keyspace> <type> <key> <method> [arguments]")
-    .description(`run a command or query, and print its answer; the arguments are a list in JSON, such as '["late"]'`)
+    .description(`run a command or query, and print its answer; the arguments are a JSON array, such as '["late"]'`)
     .action((...[keyspace, type, key, method, json]: [string, string, string, string, string | undefined]) =>
       run(async (call) => (await load()).callObject(call, { keyspace, type, key }, method, json))(),
     );
   object
     .command("list <keyspace> <type>")
     .description("list the keys of a type, even if the module no longer defines it")
-    .option("--prefix <text>", "only keys that begin with this text")
-    .option("--refused", "only objects that the hosts refuse, because a newer version has changed them")
+    .option("--prefix <text>", "list only keys with this prefix")
+    .option("--refused", "list only objects that the hosts reject because a newer version wrote them")
     .action((keyspace: string, type: string, flags: ListFlags) =>
       run(async (call) => (await import("../object/repair.js")).listObjects(call, keyspace, type, flags))(),
     );
@@ -51,7 +51,7 @@ function addInspectVerbs(object: Command, run: Run): void {
       "show failing alarms, messages, timers and effects, and the last failed calls, with their errors, arguments and hosts",
     )
     .option("--command <name>", 'only this command, query or effect, or "alarm"')
-    .option("--follow", "go on, and print each new failure")
+    .option("--follow", "keep running, and print each new failure")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: ErrorFlags) =>
       run(async (call) => (await import("../object/errors.js")).showErrors(call, { keyspace, type, key }, flags))(),
     );
@@ -61,24 +61,21 @@ function addTransferVerbs(object: Command, run: Run): void {
   const loadTransfer = (): Promise<typeof import("../object/transfer.js")> => import("../object/transfer.js");
   object
     .command("export <keyspace> [file]")
-    .description("write all objects with their alarms and timers as lines of JSON, to a new file or to stdout")
+    .description("write all objects with their alarms and timers as JSON lines, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
-    .option("--from <backup>", "read them from this backup or archive; a directory of this machine needs no deployment")
-    .option(
-      "--at <time>",
-      'the objects of an archive at this time, such as "2030-01-31 14:05" (default: its last mark)',
-    )
+    .option("--from <backup>", "export from a backup or archive; a local directory needs no running deployment")
+    .option("--at <time>", 'point in time to export from an archive, such as "2030-01-31 14:05" (default: the latest)')
     .option("--changed-after <time>", "only the objects that have changed in the archive after this time")
-    .option("--revisions", "give each object its revision, for ifRevision (default: only with a change log)")
+    .option("--revisions", "include each object's revision, for ifRevision (the default if the change log is on)")
     .option("--force", "export even if messages between objects are pending; they are left out")
     .action((name: string, file: string | undefined, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
     );
   object
     .command("import <keyspace> <file>")
-    .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
-    .option("--replace", "overwrite objects that exist")
-    .option("--keep-work", "lines with ifRevision keep the unfinished effects and awaited replies of their objects")
+    .description("import objects from an export; existing objects are skipped, so an import is safe to repeat")
+    .option("--replace", "overwrite existing objects")
+    .option("--keep-work", "for lines with ifRevision, keep the object's unfinished effects and awaited replies")
     .option("--type <names>", "only the objects of these types, separated by commas")
     .option("--dry-run", "check every line, and write nothing")
     .action((name: string, file: string, flags: TransferFlags) =>
@@ -86,13 +83,16 @@ function addTransferVerbs(object: Command, run: Run): void {
     );
   object
     .command("changes <keyspace>")
-    .description("write all objects and then their changes as lines of JSON, to an archive or to stdout, until stopped")
-    .option("--to <directory>", "keep an archive there for export --at; the same command continues it")
+    .description("stream all objects and then their changes as JSON lines, to an archive or to stdout, until stopped")
     .option(
-      "--keep <duration>",
-      "delete what the archive does not need to go back this far, such as 7d or 4w (default: keep all)",
+      "--to <directory>",
+      "write an archive for point-in-time recovery (`export --at`), or resume an existing one",
     )
-    .option("--http-address <host:port>", "with --to: serve the age of the last mark at /metrics, for Prometheus")
+    .option("--keep <duration>", "retention period of the archive, such as 7d or 4w (default: keep everything)")
+    .option(
+      "--http-address <host:port>",
+      "with --to: serve the age of the latest recovery point at /metrics, for Prometheus",
+    )
     .option("--after <cursor>", "without --to: continue after this cursor")
     .action((name: string, flags: ChangesFlags) =>
       run(async (call) => (await import("../object/changes.js")).followChanges(call, name, flags))(),
@@ -102,10 +102,10 @@ function addTransferVerbs(object: Command, run: Run): void {
 function addCheckVerb(object: Command, run: Run): void {
   object
     .command("check <module>")
-    .description("run the migrations, index functions and schemas of a module on a backup, and name what would fail")
-    .requiredOption("--from <backup>", "the backup; a directory of this machine needs no deployment")
+    .description("test a module's migrations, index functions and schemas against a backup, and report failures")
+    .requiredOption("--from <backup>", "backup to test against; a local directory needs no running deployment")
     .option("--keyspace <name>", "the keyspace to check (default: the only one, or those of the module's app)")
-    .option("--force", "use a backup that is not complete")
+    .option("--force", "accept an incomplete backup")
     .action(async (module: string, flags: CheckFlags) => {
       try {
         await run(async (call) => (await import("../object/check.js")).checkRelease(call, module, flags))();
@@ -122,7 +122,7 @@ function addRepairVerbs(object: Command, run: Run): void {
     .command("retry <keyspace> [type] [key]")
     .description("retry failing alarms, messages, timers and effects now, including those stopped for crashing a host")
     .option("--command <name>", 'only this command or effect, or "alarm"')
-    .option("--dry-run", "only count them")
+    .option("--dry-run", "count the matches, and change nothing")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
     );
@@ -130,9 +130,9 @@ function addRepairVerbs(object: Command, run: Run): void {
     .command("drop <keyspace> <type> [key]")
     .description("discard failing alarms, messages, timers and effects permanently")
     .option("--command <name>", 'only this command or effect, or "alarm"')
-    .option("--waiting", "also discard messages that have arrived and not run yet, and effects that wait or run")
-    .option("--given-up", "instead, clear the list of effects that have failed for good")
-    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--waiting", "also discard delivered messages that have not run yet, and pending or running effects")
+    .option("--given-up", "clear the list of permanently failed effects instead")
+    .option("--dry-run", "count the matches, and change nothing (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
@@ -143,7 +143,7 @@ function addRepairVerbs(object: Command, run: Run): void {
       "remove objects with their alarms, messages, timers and effects permanently, without running their code",
     )
     .option("--all", "all objects of the type, instead of one key")
-    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--dry-run", "count the matches, and change nothing (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),

@@ -49,7 +49,7 @@ import { addBackupVerbs } from "./backup.js";
 export function addOperateVerbs(program: Command, run: Run): void {
   program
     .command("status")
-    .description("show masters, hosts and shards, and why nothing is being repaired")
+    .description("show the health of masters, hosts and shards, and anything that blocks a repair")
     .action(run(({ output, admin }) => showStatus(output, admin)));
   program
     .command("plan")
@@ -61,14 +61,14 @@ export function addOperateVerbs(program: Command, run: Run): void {
   const op = program.command("op").description("list, follow and cancel operations, such as repairs and moves");
   op.command("list")
     .description("list operations in progress")
-    .option("--all", "include finished ones")
-    .option("--shard <shard>", "show only those of one shard")
+    .option("--all", "include finished operations")
+    .option("--shard <shard>", "show only the operations of this shard")
     .action((flags: OperationFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
   op.command("show <operation>")
     .description("show the steps and the progress of an operation")
     .action((id: string) => run(({ output, admin }) => showOperation(output, admin, id))());
   op.command("wait <operation>")
-    .description("wait until an operation has ended; exit with 1 unless it succeeded")
+    .description("wait for an operation to finish; exit with 1 unless it succeeded")
     .action((id: string) => run(({ output, admin }) => waitForOperation(output, admin, id))());
   explained(op.command("cancel <operation>"))
     .description("cancel an operation, and remove what it has created")
@@ -83,20 +83,23 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
   planned(scheduler.command("limits"))
     .description("show or change the limits on concurrent work; a change applies immediately to all masters")
-    .option("--copies <number>", "concurrent copies of replicas, for repairs and for balancing")
-    .option("--copies-per-host <number>", "concurrent copies to one host; half of them may be repairs of 4 MiB or more")
-    .option("--restarts-per-host <number>", "concurrent restarts of replicas on one host")
-    .option("--requests-per-host <number>", "concurrent requests to one host")
+    .option("--copies <number>", "maximum number of replicas being copied at a time, for repairs and balancing")
+    .option(
+      "--copies-per-host <number>",
+      "maximum concurrent transfers to one host; half may be repairs of 4 MiB or more",
+    )
+    .option("--restarts-per-host <number>", "maximum concurrent replica restarts on one host")
+    .option("--requests-per-host <number>", "maximum concurrent requests to one host")
     .option(
       "--snapshot-bandwidth <size>",
-      "snapshot bytes per second of each host, such as 20MB; overrides the host's setting",
+      "snapshot bytes per second per host, such as 20MB; overrides the hosts' own setting",
     )
-    .option("--reset", "reset all limits that are not given to their defaults")
+    .option("--reset", "reset all other limits to their defaults")
     .action((flags: LimitFlags) => run((call) => changeLimits(call, flags))());
   program
     .command("events")
     .description("show recent events")
-    .option("--after <sequence>", "show only events after this one")
+    .option("--after <sequence>", "show only events after this sequence number")
     .action(({ after = "0" }: { after?: string }) =>
       run(({ output, admin }) => showEvents(output, admin, { after: String(idOf("after", after)) }))(),
     );
@@ -107,11 +110,17 @@ export function addOperateVerbs(program: Command, run: Run): void {
 function addRecoverVerb(program: Command, run: Run): void {
   explained(program.command("recover [shard...]"))
     .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
-    .option("--survivor <replica>", "survivor of a single shard; no other one may have more entries")
-    .option("--give-up <hosts>", "hosts, separated by commas, whose replicas count as lost even though they run")
+    .option(
+      "--survivor <replica>",
+      "replica to recover a single shard from; no other survivor may have more log entries",
+    )
+    .option(
+      "--give-up <hosts>",
+      "treat the replicas on these hosts (comma-separated) as lost, even if they are running",
+    )
     .option("--dry-run", "show the survivors and the losses, and do nothing")
     .option("--out <file>", "write the plan to a file, and do nothing else")
-    .option("--plan <file>", "execute the plan of this file")
+    .option("--plan <file>", "execute the plan in this file, written by --out")
     .option("--yes <hash>", "confirm the plan with this hash without asking")
     .option("--wait", "wait until the shards have all their voters again")
     .action((words: string[], flags: RecoverShardFlags) =>
@@ -132,36 +141,36 @@ function planned(command: Command): Command {
 
 /** A command that takes hosts by name, by machine, or both. */
 function onHosts(host: Command, verb: string): Command {
-  return host.command(`${verb} [host...]`).option("--machine <name>", "all hosts of this machine");
+  return host.command(`${verb} [host...]`).option("--machine <name>", "select all hosts on this machine");
 }
 
 function addHostVerbs(host: Command, run: Run): void {
   host
     .command("list")
-    .description("show all hosts, their states and the reasons")
+    .description("list all hosts with their states and problems")
     .option("--machines", "one row for each machine, which may run several hosts")
     .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
   const act = (action: (call: Parameters<Parameters<Run>[0]>[0]) => unknown) => run(action)();
   planned(onHosts(host, "drain"))
     .description("move all replicas off these hosts, leaders first")
-    .option("--force", "even if some replicas cannot be moved")
-    .option("--wait", "wait until they are empty, and show the progress")
+    .option("--force", "proceed even if some replicas cannot be moved")
+    .option("--wait", "wait until the hosts are empty, and show the progress")
     .action((ids: string[], flags: HostFlags) => act((call) => drainHosts(call, ids, flags)));
   explained(onHosts(host, "undrain"))
     .description("end a drain or maintenance; moved replicas do not return")
     .action((ids: string[], flags: HostFlags) => act((call) => undrainHosts(call, ids, flags)));
   planned(onHosts(host, "maintenance"))
     .description("move leaders off these hosts, and postpone the replacement of their replicas")
-    .option("--for <duration>", "time after which it ends automatically", "30m")
-    .option("--force", "even if shards would lose their quorum without these hosts")
+    .option("--for <duration>", "end automatically after this time", "30m")
+    .option("--force", "proceed even if shards would lose their quorum without these hosts")
     .action((ids: string[], flags: MaintenanceFlags) => act((call) => maintainHosts(call, ids, flags)));
   planned(onHosts(host, "remove"))
     .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
-    .option("--force", "even if the host still has replicas, which then count as lost")
+    .option("--force", "proceed even if the host still has replicas, which then count as lost")
     .option("--yes", "confirm the change")
     .action((ids: string[], flags: HostFlags) => act((call) => removeHosts(call, ids, flags)));
   explained(onHosts(host, "acknowledge"))
-    .description("declare silent hosts lost in a large outage, so that their shards are repaired")
+    .description("declare unresponsive hosts lost during a large outage, so that their shards are repaired")
     .option("--undo", "withdraw the declaration")
     .action((ids: string[], flags: HostFlags & { undo?: boolean }) => act((call) => acknowledge(call, ids, flags)));
 }
@@ -169,7 +178,7 @@ function addHostVerbs(host: Command, run: Run): void {
 /** Commands that change shards. */
 export function addShardOrderVerbs(shard: Command, run: Run): void {
   planned(shard.command("change [shard]"))
-    .description("change the specification of a shard, or of all that match; the masters apply it step by step")
+    .description("change the name, replication or placement of shards; the masters apply the change step by step")
     .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
     .option("--all-of-app <name>", "change all shards of this app")
     .option("--all-placed <rule>", "change all shards that have this placement rule")
@@ -179,33 +188,33 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .option("--witnesses <number>", "number of witnesses, which vote but hold no data")
     .option("--place <rule...>", "new placement rules, which replace the existing ones")
     .option("--no-place", "remove the placement rules")
-    .option("--force", "even if there are not enough hosts")
-    .option("--revision <number>", "fail if the specification has another revision; see shard show")
+    .option("--force", "proceed even if there are not enough hosts")
+    .option("--revision <number>", "fail unless the shard's specification is at this revision; see `shard show`")
     .action((id: string | undefined, flags: ChangeFlags) => run((call) => changeShard(call, id, flags))());
   planned(withMemberFlags(shard.command("defaults")))
     .description("show or change the default members and placement rules of new shards")
-    .option("--reset", "reset whatever is not given: three voters, no other members, no rules")
+    .option("--reset", "reset all other defaults: three voters, no other members, no placement rules")
     .action((flags: DefaultsFlags) => run((call) => changeDefaults(call, flags))());
   planned(shard.command("move <shard>"))
     .description("move one replica to a host of your choice; balancing does not move it back")
-    .requiredOption("--from <host>", "the host of the replica")
-    .requiredOption("--to <host>", "its new host")
-    .option("--force", "even if it shares a zone, machine or label with more members there")
-    .option("--wait", "wait until it has moved; exit with 1 if the move fails")
+    .requiredOption("--from <host>", "host that holds the replica now")
+    .requiredOption("--to <host>", "destination host")
+    .option("--force", "proceed even if more members would share a zone, machine or label")
+    .option("--wait", "wait until the replica has moved; exit with 1 if the move fails")
     .action((id: string, flags: MoveFlags) => run((call) => moveReplica(call, id, flags))());
   planned(shard.command("split <shard>"))
-    .description("give the objects of a shard to two new shards; its calls wait meanwhile")
-    .option("--allow-pause", "even if its calls wait for more than 5 s")
-    .option("--wait", "wait until it is split; exit with 1 if the split is aborted")
+    .description("split a shard's objects between two new shards; calls to the shard pause during the split")
+    .option("--allow-pause", "allow a pause of more than 5 s")
+    .option("--wait", "wait until the shard is split; exit with 1 if the split is aborted")
     .action((id: string, flags: SplitFlags) => run((call) => splitShard(call, id, flags))());
   planned(shard.command("lead <shard>"))
     .description(
       "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
     )
-    .requiredOption("--on <host>", "the host of the voter")
+    .requiredOption("--on <host>", "host of the new leader")
     .action((id: string, flags: LeadFlags) => run((call) => moveLeader(call, id, flags))());
   planned(shard.command("adopt <id>"))
-    .description("manage a shard that was started manually, with its current members")
+    .description("let the masters manage a manually started shard, keeping its current members")
     .option("--name <name>", "name of the shard")
     .action((id: string, flags: AdoptFlags) => run((call) => adoptShard(call, id, flags))());
   planned(shard.command("delete <shard>"))
@@ -213,16 +222,16 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .option("--yes", "confirm the change")
     .action((id: string, flags: OrderFlags) => run((call) => deleteShard(call, id, flags))());
   explained(shard.command("hold <shard>"))
-    .description("suspend the operations of a shard for a while")
-    .requiredOption("--for <duration>", "time after which it ends automatically")
+    .description("temporarily suspend repairs and other operations on a shard")
+    .requiredOption("--for <duration>", "end automatically after this time")
     .action((id: string, flags: HoldFlags) => run((call) => holdShard(call, id, flags))());
   explained(shard.command("scrub [shard...]"))
     .description(
-      "compare the states of all replicas and read their data against its checksums, of all shards if none is named; a minority that differs and a damaged replica are replaced",
+      "verify checksums and compare the replicas of shards (default: all); damaged replicas, and replicas that differ from the majority, are replaced",
     )
     .option("--release", "let diverged replicas of these shards run again")
     .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());
   explained(shard.command("release <shard>"))
-    .description("end a hold")
+    .description("resume operations on a shard after `shard hold`")
     .action((id: string, flags: OrderFlags) => run((call) => releaseShard(call, id, flags))());
 }

@@ -110,7 +110,7 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   "op list": [ONE_SHARD],
   "scheduler limits": LIMITS.map((name) => notZero(name, "expected at least 1; scheduler pause stops all changes")),
   recover: [notWith("survivor", "plan"), notZero("survivor", "expected the id of a replica")],
-  "shard create": [PLACE, notEmpty("key", "expected a text that identifies this order")],
+  "shard create": [PLACE, notEmpty("key", "expected a string that identifies this request")],
   "shard change": [PLACE, notZero("revision", "expected the revision that shard show prints")],
   "shard defaults": [PLACE],
   "shard export": [DIRECT, notEmpty("to", "expected the absolute path of a new directory")],

@@ -83,9 +83,9 @@ type Done = (code: number) => void;
 /** Builds all commands with their options. `done` receives the exit code. */
 export function buildProgram(done: Done, addSettings: AddSettings): Command {
   const program = new Command("drumline")
-    .description("Multi-group Raft for Node.js, with masters that place and repair")
+    .description("Multi-group Raft for Node.js, with automatic replica placement and repair")
     .version(programVersion(), "--version", "print the version")
-    .option("--json", "print results as JSON lines on stdout, and a failure as one on stderr")
+    .option("--json", "print results on stdout and errors on stderr as JSON lines")
     .addOption(
       new Option("--config <file>", "configuration file (default: drumline.yaml, if it exists)").env("DRUMLINE_CONFIG"),
     )
@@ -95,7 +95,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
         "API addresses of the masters, separated by commas, or the data directory of serve or open()",
       ).env("DRUMLINE_MASTER"),
     )
-    .option("--tls-dir <dir>", "directory of the certificates, as the setting tlsDir")
+    .option("--tls-dir <dir>", "certificate directory (the tlsDir setting)")
     .addOption(new Option("--timeout <duration>", "timeout of each call").default("10s"))
     .showSuggestionAfterError(true)
     .configureHelp({ showGlobalOptions: true })
@@ -141,7 +141,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
   if (timeoutMs === undefined || timeoutMs <= 0) {
     throw new OpError(
       "DL_ERR_INVALID_ARGUMENT",
-      `timeout is ${JSON.stringify(flags.timeout)}, expected one such as 10s`,
+      `timeout is ${JSON.stringify(flags.timeout)}, expected a duration such as 10s`,
     );
   }
   const { config: configPath } = flags;
@@ -187,21 +187,21 @@ async function perform(program: Command, action: Action): Promise<number | undef
 function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void {
   program
     .command("demo")
-    .description("run a deployment on this machine that repairs itself when a host dies, and when one hangs")
+    .description("run a local cluster, and watch it recover from a crashed host and a hung host")
     .option("--hosts <number>", "NodeHosts", "5")
     .option("--shards <number>", "shards", "16")
     .option("--voters <number>", "voters per shard", "3")
-    .option("--once", "exit after the check instead of continuing")
-    .option("--down-after <duration>", "how long a host may be silent before it is replaced", "5s")
+    .option("--once", "exit after the final data check")
+    .option("--down-after <duration>", "how long a host may be unresponsive before its replicas are replaced", "5s")
     .option("--keep <dir>", "keep data and logs in this directory")
     .action((flags: DemoFlags) => run(({ output }) => demo(output, flags))());
   program
     .command("dev <file>")
     .description("run a module of objects on this machine, and restart it when it changes")
-    .option("--data <dir>", "keep the objects in this directory; default: remove them at the end")
+    .option("--data <dir>", "keep the objects in this directory (default: delete them on exit)")
     .option("--ports <port>", "first of the 34 ports to use; 0 = any free ports; default: 7800, if they are free")
     .option("--objects-hosts <names>", "additional host names to accept in HTTP calls, such as a proxy's")
-    .option("--objects-origins <origins>", "origins of the pages that may call objects, such as http://localhost:5173")
+    .option("--objects-origins <origins>", "browser origins that may call objects, such as http://localhost:5173")
     .action((file: string, flags: DevFlags) =>
       run(async ({ output }) => {
         const { runDev } = await import("../dev/dev.js");
@@ -212,7 +212,7 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
     .command("broker")
     .description("run an embedded message broker, for development only")
     .option("--host <host>", "address to bind", "127.0.0.1")
-    .option("--port <port>", "port; 0 = any", "4222")
+    .option("--port <port>", "port to listen on; 0 = any free port", "4222")
     .action((flags: BrokerFlags) =>
       run(async ({ output }) => {
         const { runBroker } = await import("../process/run-broker.js");
@@ -224,7 +224,7 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
     .description("create a deployment: write its id and its masters to drumline.yaml")
     .requiredOption("--masters <list>", "Raft port or host:port of each master, separated by commas")
     .option("--nats <list>", "NATS servers, separated by commas", "nats://127.0.0.1:4222")
-    .option("--down-after <duration>", "how long a host may be silent before its replicas are replaced")
+    .option("--down-after <duration>", "how long a host may be unresponsive before its replicas are replaced")
     .action((flags: InitFlags) =>
       run(async ({ output, configPath }) => {
         const { runInit } = await import("../local/init.js");
@@ -297,20 +297,20 @@ function numberFlag(name: string, text: string, max: number): number {
 
 function addShardVerbs(program: Command, run: Run): void {
   const shard = program.command("shard").description("create, inspect, change and delete shards");
-  withWaitFlags(withMemberFlags(shard.command("create")), "the shards answer")
+  withWaitFlags(withMemberFlags(shard.command("create")), "the shards accept calls")
     .description("create shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that the shards run, such as kv")
     .option("--count <number>", "number of shards, at most 1,000", "1")
-    .option("--name <name>", "name; with --count, name-1, name-2, …")
-    .option("--key <key>", "idempotency key: a repeated call with it returns the same shards")
+    .option("--name <name>", "shard name; with --count, the shards are named name-1, name-2, …")
+    .option("--key <key>", "idempotency key: repeating the command with the same key returns the same shards")
     .option("--dry-run", "only show the hosts that would be chosen")
     .action((flags: CreateFlags) => run(({ output, admin }) => createShard(output, admin, flags))());
   shard
     .command("list")
-    .description("show all shards, their states and the reasons")
+    .description("list all shards with their states and problems")
     .option("--unhealthy", "show only shards with a problem")
     .option("--host <id>", "show only shards with a replica on this host")
-    .option("--sort <by>", "show their load and size, the highest first: writes, reads or size")
+    .option("--sort <by>", "sort by writes, reads or size, highest first, and show those figures")
     .action((flags: ListFlags) => run(({ output, admin }) => listShards(output, admin, flags))());
   shard
     .command("show <shard>")
@@ -318,7 +318,7 @@ function addShardVerbs(program: Command, run: Run): void {
     .action((id: string) => run(({ output, admin }) => showShard(output, admin, id))());
   shard
     .command("export <shard>")
-    .description("export a snapshot to a new directory on the machine of one of its hosts")
+    .description("export a shard's snapshot to a new directory on one of the shard's hosts")
     .requiredOption("--to <dir>", "absolute path of the new directory")
     .option("--api <host:port>", "address of the host to ask, instead of the masters")
     .action((id: string, flags: ExportFlags) => run((call) => exportShard(call, id, flags))());
@@ -341,8 +341,8 @@ function addDataVerbs(program: Command, run: Run): void {
   );
   place(data.command("shrink"))
     .description("after a loss of quorum, make this host's replica the only member of its shard")
-    .requiredOption("--shard <id>", "the shard")
-    .option("--replica <id>", "replica, if this host has several of the shard")
+    .requiredOption("--shard <id>", "shard id")
+    .option("--replica <id>", "replica id, if this host has several replicas of the shard")
     .option("--target <host>", "new address of the replica")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
@@ -353,9 +353,9 @@ function addDataVerbs(program: Command, run: Run): void {
       })(),
     );
   place(data.command("reconfigure"))
-    .description("give a shard without masters new members and addresses; run it on each surviving host")
-    .requiredOption("--shard <id>", "the shard")
-    .option("--survivors <list>", "the tokens of all survivors; without this and --members, prints this host's token")
+    .description("change the members and addresses of a shard that has no masters; run this on each surviving host")
+    .requiredOption("--shard <id>", "shard id")
+    .option("--survivors <list>", "tokens of all survivors; omit this and --members to print this host's token")
     .option("--members <list>", "the new voters: 1=host:port,2=host:port; the same on each host")
     .option("--force", "continue even if the survivors are not a quorum")
     .option("--dry-run", "only show the effect (the default without --yes)")
@@ -371,8 +371,8 @@ function addDataVerbs(program: Command, run: Run): void {
     .requiredOption("--from <dir>", "directory of the export")
     .requiredOption("--replica <id>", "id of the new replica on this host; it must never have been used")
     .requiredOption("--members <list>", "the new voters: 11=host:port,12=host:port; the same on each host")
-    .option("--lineage <number>", "minimum lineage, if the membership was forced after the export")
-    .option("--replace", "remove this host's data of the shard first")
+    .option("--lineage <number>", "minimum lineage (recovery counter), if the shard was recovered after the export")
+    .option("--replace", "first delete the shard's existing data on this host")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((flags: ImportFlags) =>
@@ -383,7 +383,7 @@ function addDataVerbs(program: Command, run: Run): void {
     );
   data
     .command("checkdisk <dir>")
-    .description("measure the latency and reliability of a disk's syncs")
+    .description("measure a disk's fsync latency and reliability")
     .option("--for <duration>", "duration of the measurement", "4s")
     .action((dir: string, flags: CheckDiskFlags) =>
       run(async ({ output }) => {
@@ -412,7 +412,7 @@ function addKvVerbs(program: Command, run: Run): void {
   kv.command("list <shard> [prefix]")
     .description("list keys and values in order, one per line")
     .option(...api)
-    .option("--first <key>", "first key of the list")
+    .option("--first <key>", "start listing at this key")
     .option("--limit <number>", "maximum number of pairs")
     .option("--keys", "omit the values")
     .action((shard: string, prefix: string | undefined, flags: KvListFlags) =>

@@ -9,11 +9,11 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
   const serve = program
     .command("serve [module]")
     .description("run a module of objects with its master and host, and keep all data in one directory")
-    .option("--shards <number>", "shards of the keyspace main at the first start, or auto to let it grow (default 12)")
-    .option("--storage <kind>", "where it keeps its objects, fixed at the first start: disk or memory (default)")
+    .option("--shards <number>", "initial number of shards in the keyspace main, or auto to let it grow (default 12)")
+    .option("--storage <kind>", "where objects are stored: disk or memory (default); fixed at the first start")
     .option(
       "--change-log [size]",
-      "keep a log for the change feed, of this size for each shard (4MiB at first); off ends it",
+      "enable the change feed, with a log of this size per shard (initially 4MiB); off disables it",
     );
   addSettings(serve, "serve").action((module: string | undefined, flags: Flags) =>
     run(async ({ output, configPath }) => {
@@ -23,10 +23,10 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
   );
   program
     .command("certificates <dir> [machines...]")
-    .description("make or renew certificates for machines (a, or a=a.example,10.0.0.1) and callers; needs openssl")
+    .description("create or renew certificates for machines (a, or a=a.example,10.0.0.1) and clients; needs openssl")
     .option(
       "--client <name=role>",
-      "a caller; may be given several times (default: admin=admin and client=data)",
+      "client certificate to create (repeatable; default: admin=admin and client=data)",
       (value: string, before: readonly string[] = []) => [...before, value],
     )
     .action((dir: string, machines: readonly string[], flags: CertificatesFlags) =>

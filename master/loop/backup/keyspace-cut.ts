@@ -93,7 +93,7 @@ export async function resumeShards(
     "is still paused",
     [...failed].filter(([, error]) => !hasCode(error, "DL_ERR_INVALID_OPERATION")),
   );
-  if (why !== undefined) throw new OpError("DL_ERR_REJECTED", `${why}; repeat the order`);
+  if (why !== undefined) throw new OpError("DL_ERR_REJECTED", `${why}; repeat the command`);
 }
 
 const BROKEN = "its hold has expired, or another backup has replaced it";

@@ -33,7 +33,10 @@ export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
   const operation = db.operations.get(shard.operationId);
   if (operation !== undefined) {
     const what = `operation ${operation.operationId} (${operation.kind}) of shard ${shardId} is open`;
-    throw new OpError("DL_ERR_OPERATION_OPEN", `${what}; drumline op wait ${operation.operationId} waits for its end`);
+    throw new OpError(
+      "DL_ERR_OPERATION_OPEN",
+      `${what}; drumline op wait ${operation.operationId} waits for it to finish`,
+    );
   }
   const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
   if (facts !== undefined && facts.inconsistent !== "") throw new OpError("DL_ERR_REJECTED", facts.inconsistent);

@@ -67,12 +67,15 @@ for (const name of ["disk", "heap"] as const) {
   test(`${name}: a repair that does not fit is foretold, waits and says so, and ends when a host joins`, () => {
     const s = new Sized(name, 4, many(4));
     s.fill(tight, "h1", "h2", "h3", "h4");
-    assert.match(s.notes, new RegExp(`if the machine of host h\\d is lost, the others have no room .n their ${name}s`));
+    assert.match(
+      s.notes,
+      new RegExp(`if the machine of host h\\d is lost, the others have no free space .n their ${name}s`),
+    );
     s.world.kill(1);
     s.run(3 * TIMING.downMs);
     assert.match(
       s.notes,
-      new RegExp(`no host has room .n its ${name} for the replicas that 3 shards lack: add a host`),
+      new RegExp(`no host has free space .n its ${name} for the replicas that 3 shards lack: add a host`),
     );
     assert.deepEqual([s.world.state.operations.size, s.world.state.history.at(-1)?.kind], [0, "create"]);
     join(s.world, 5);
@@ -108,7 +111,7 @@ test("the sizes of shards still count in forecasts while the shards have no lead
     assert.ok(!image.leaderOf(1, () => true));
     return s;
   };
-  assert.match(leaderless(0.88).notes, /if the machine of host h\d is lost, the others have no room/);
+  assert.match(leaderless(0.88).notes, /if the machine of host h\d is lost, the others have no free space/);
   const { world } = leaderless(0.5);
   const { arrivals } = atOnce(forecastDrain(world.view(), world.nowMs, ["h1"]));
   const bytes = [...arrivals.values()].map(({ bytes }) => bytes);
@@ -199,7 +202,7 @@ test("relief does not wait for a dead host whose replica has no place", () => {
 
 test("relief keeps the spread and obeys operators, and status names what is in the way", () => {
   const cases: readonly (readonly [RegExp, Partial<ShardSpec>, (world: World) => unknown])[] = [
-    [/no other host has room for them in an equal spread/, {}, () => {}],
+    [/no other host can take them/, {}, () => {}],
     [/its rule is balance=off/, { placement: ["balance=off"] }, () => {}],
     [/balanceWindow/, {}, (world) => Object.assign(world, { balanceUntilMs: 0 })],
     [/paused: night/, {}, (world) => world.commit({ kind: "setScheduler", paused: true, reason: "night", atMs: 1 })],
@@ -225,7 +228,7 @@ test("an operator's move and drain are accepted with a warning where the masters
   assert.match(lines.join(), /warning: the disk of h4 may be too small for shard 1/);
   const { blocked, delayed, short } = atOnce(forecastDrain(view, view.detector.effectiveMs, ["h1"]));
   assert.deepEqual([blocked, short.size], [[], 0]);
-  assert.match(delayed[0]?.text ?? "", /without room on the disk/);
+  assert.match(delayed[0]?.text ?? "", /without enough disk space/);
 });
 
 test("status warns if the writes during a backup of objects on disk would fill a disk", () => {

@@ -384,7 +384,7 @@ function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaPlace):
   const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
   if (member?.restoring === true) return waiting(doing, { kind: "copyLoading" });
   if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
-  return waiting(doing, { kind: "copy", match, commit, copy });
+  return waiting(doing, { kind: "copy", replicaId: target.replicaId, hostId: target.hostId, match, commit, copy });
 }
 
 /** Sends the request. If it has no effect for a while, it is retried with a new request id. */

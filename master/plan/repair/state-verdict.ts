@@ -27,7 +27,8 @@ export function judge(answers: readonly StateAnswer[]): Verdict {
   const hashed = answers.filter((a) => a.hash !== undefined);
   const absent = answers.filter((a) => a.hash === undefined).map((a) => `replica ${a.replicaId}: ${a.why}`);
   if (hashed.length < 2) {
-    const why = absent.length === 0 ? "there is one replica only" : absent.join("; ");
+    const why =
+      absent.length === 0 ? "the shard has a single replica, so only its checksums can be verified" : absent.join("; ");
     return { kind: "unchecked", replicaIds: [], text: `nothing to compare: ${why}` };
   }
   const groups = groupsOf(hashed);

@@ -25,7 +25,7 @@ class PairChecker implements RecordChecker {
 
   compareTotals(): void {
     const [row, pairs, { a, b }] = [this.#row, this.#pairs, this.#hash.sum];
-    if (row === undefined && pairs > 0) throw new Error("the row of kv-disk is gone");
+    if (row === undefined && pairs > 0) throw new Error("the kv-disk metadata record is missing");
     if (row === undefined || row.incomplete) return;
     if (pairs === row.count && a === row.hash.a && b === row.hash.b) return;
     throw new Error(`pairs are missing or changed: ${pairs} are there, ${row.count} should be`);

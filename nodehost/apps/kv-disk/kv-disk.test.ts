@@ -311,13 +311,13 @@ async function closedWith(t: TestContext, count: number): Promise<string> {
 
 test("P48: damage in a table is reported with file and key, and never returned as data", async (t) => {
   const damages: readonly (readonly [(db: RawDb) => Promise<unknown>, RegExp])[] = [
-    [(db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 9)), /data\.mdb: the pair of key "key7" does/],
-    [(db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 3)), /data\.mdb: the pair of key "key7" does/],
-    [(db) => db.put(keyBytes("key7"), Buffer.from([1, 2])), /data\.mdb: the pair of key "key7" does/],
-    [(db) => db.put(keyBytes("other"), db.get(keyBytes("key7")) ?? ROW), /data\.mdb: the pair of key "other" does/],
+    [(db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 9)), /data\.mdb: the pair of key "key7" fails/],
+    [(db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 3)), /data\.mdb: the pair of key "key7" fails/],
+    [(db) => db.put(keyBytes("key7"), Buffer.from([1, 2])), /data\.mdb: the pair of key "key7" fails/],
+    [(db) => db.put(keyBytes("other"), db.get(keyBytes("key7")) ?? ROW), /data\.mdb: the pair of key "other" fails/],
     [(db) => db.remove(keyBytes("key7")), /data\.mdb: pairs are missing or changed: 19 are there, 20 should be/],
-    [(db) => db.remove(ROW), /data\.mdb: the row of kv-disk is gone/],
-    [(db) => db.put(ROW, flipped(db.get(ROW), 4)), /data\.mdb: the row of kv-disk is damaged/],
+    [(db) => db.remove(ROW), /data\.mdb: the kv-disk metadata record is missing/],
+    [(db) => db.put(ROW, flipped(db.get(ROW), 4)), /data\.mdb: the kv-disk metadata record is damaged/],
   ];
   for (const [change, message] of damages) {
     const directory = await closedWith(t, 20);
@@ -330,7 +330,7 @@ test("P48: reads, updates and snapshots refuse a pair that was damaged while the
   const directory = await closedWith(t, 20);
   const { machine } = await opened(t, directory);
   await changed(directory, (db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 9)));
-  const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.mdb: the pair of key "key7" does not have its/ };
+  const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.mdb: the pair of key "key7" fails its checksum/ };
   assert.throws(() => get(machine, "key7"), corrupt);
   const append = encodeKvCommand({ op: "append", key: kvBytes("key7"), value: kvBytes("x") });
   assert.throws(() => machine.update([{ index: 21, cmd: append }]), corrupt);

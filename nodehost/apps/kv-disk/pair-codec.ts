@@ -60,7 +60,7 @@ export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   const sound = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
   if (!sound) {
     const key = JSON.stringify(name.slice(0, SHOWN_KEY_LENGTH));
-    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the pair of key ${key} does not have its checksum`);
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the pair of key ${key} fails its checksum`);
   }
   return { value: value.toString("latin1"), hash };
 }
@@ -80,10 +80,11 @@ export function encodeRow({ index, count, hash }: Sums, incomplete: boolean): Bu
 /** Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
 export function readRow(bytes: Buffer, file: string): TableRow {
   const version = bytes[0] ?? 0;
-  if (version > ROW_VERSION) throw new OpError("DL_ERR_VERSION", `${file}: version ${version} of kv-disk`);
+  if (version > ROW_VERSION)
+    throw new OpError("DL_ERR_VERSION", `${file}: unsupported kv-disk format version ${version}`);
   const isWhole = version === ROW_VERSION && bytes.length === ROW_BYTES + CRC_BYTES;
   const sound = isWhole && bytes.readUInt32LE(ROW_BYTES) === crc32(bytes.subarray(0, ROW_BYTES));
-  if (!sound) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the row of kv-disk is damaged`);
+  if (!sound) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the kv-disk metadata record is damaged`);
   return {
     incomplete: bytes[1] === 1,
     index: bytes.readDoubleLE(2),

@@ -246,7 +246,7 @@ export class PairTable implements KvPairs {
 
   get #active(): Layer {
     const active = this.#layers.at(-1);
-    if (active === undefined || active.sums !== undefined) throw new Error("the last layer takes changes");
+    if (active === undefined || active.sums !== undefined) throw new Error("kv-disk has no writable layer");
     return active;
   }
 

@@ -53,7 +53,7 @@ async function readTable(
   const found = db.get(ROW_KEY);
   const nothing = { index: 0, count: 0, hash: { a: 0, b: 0 } };
   if (found === undefined) {
-    for (const _ of db.getKeys({ limit: 1 })) throw corrupt(file, "the row of kv-disk is gone");
+    for (const _ of db.getKeys({ limit: 1 })) throw corrupt(file, "the kv-disk metadata record is missing");
     return nothing;
   }
   const row = readRow(found, file);

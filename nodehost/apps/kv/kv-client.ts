@@ -197,7 +197,7 @@ function notKv(shardId: ShardId): never {
 function keyBytes(key: BytesInput): Uint8Array {
   const bytes = inputBytes(key, "key");
   if (bytes.length <= KV_KEY_BYTES_MAX) return bytes;
-  const what = `key of ${bytes.length} bytes, at most ${KV_KEY_BYTES_MAX}`;
+  const what = `the key is too long: ${bytes.length} bytes, at most ${KV_KEY_BYTES_MAX}`;
   throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what, { outcome: "rejected" });
 }
 

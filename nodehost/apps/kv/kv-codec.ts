@@ -81,7 +81,8 @@ export function kvBytes(text: string): Uint8Array {
 /** Encodes a command for `propose`. Throws a RangeError if the key is too long. */
 export function encodeKvCommand(command: KvCommand): Uint8Array {
   const { key } = command;
-  if (key.length > KV_KEY_BYTES_MAX) throw new RangeError(`key of ${key.length} bytes, at most ${KV_KEY_BYTES_MAX}`);
+  if (key.length > KV_KEY_BYTES_MAX)
+    throw new RangeError(`the key is too long: ${key.length} bytes, at most ${KV_KEY_BYTES_MAX}`);
   const w = new ByteWriter(64)
     .u8(COMMAND_OPS.indexOf(command.op) + 1)
     .u16(key.length)

@@ -127,7 +127,8 @@ export async function readKvSnapshot(
 
 /** Throws MalformedError if the pairs do not match the snapshot's header. */
 export function checkKvSnapshot(found: KvSnapshotHead, head: KvSnapshotHead): void {
-  if (found.count !== head.count) throw new MalformedError(`kv snapshot of ${found.count} pairs, not ${head.count}`);
+  if (found.count !== head.count)
+    throw new MalformedError(`kv snapshot has ${found.count} pairs, expected ${head.count}`);
   if (found.hash !== head.hash) throw new MalformedError(`kv snapshot hash is ${found.hash}, not ${head.hash}`);
 }
 
@@ -187,7 +188,8 @@ export class KvSnapshotDecoder {
     if (have < PAIR_HEADER_BYTES) return 0;
     const keyLength = bytes.readUInt16LE(at);
     const valueLength = bytes.readUInt32LE(at + 2);
-    if (valueLength > KV_VALUE_BYTES_MAX) throw new MalformedError(`kv value of ${valueLength} bytes`);
+    if (valueLength > KV_VALUE_BYTES_MAX)
+      throw new MalformedError(`kv snapshot has an oversized value of ${valueLength} bytes`);
     this.#need = PAIR_HEADER_BYTES + keyLength + valueLength;
     if (have < this.#need) return 0;
     const valueAt = at + PAIR_HEADER_BYTES + keyLength;

@@ -65,9 +65,9 @@ export class Capacity {
       replica: (shardId) => replicas.get(shardId),
     });
     this.shrinker = new LogShrinker({ env, logDb, running: (key) => this.#log.running(key) });
-    this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while the disk is full but for its reserve");
+    this.#diskGauge = env.metrics.gauge("drumline_disk_full", "1 while the disk is full except for its reserve");
     this.#diskGauge.set(0);
-    this.#held = env.metrics.counter("drumline_writes_held_total", "Times that a write found too many bytes under way");
+    this.#held = env.metrics.counter("drumline_writes_held_total", "Writes that hit the limit on bytes in flight");
   }
 
   /** The log refuses proposals, because its disk is full. */

@@ -136,8 +136,8 @@ export class HeapMonitor {
     this.#writeBytesMax = heap === undefined ? Number.POSITIVE_INFINITY : this.#budgetAt(this.#baseBytes);
     this.#memory = new ProcessMemory(heap);
     this.#gauges = heap && {
-      ratio: metrics.gauge("drumline_heap_live_ratio", "Share of the heap that was live after the last collection"),
-      full: metrics.gauge("drumline_heap_full", "1 while shards in memory take only deletions, as the heap is full"),
+      ratio: metrics.gauge("drumline_heap_live_ratio", "Fraction of the heap in use after the last garbage collection"),
+      full: metrics.gauge("drumline_heap_full", "1 while the heap is full, so in-memory shards accept only deletions"),
     };
     this.#gauges?.full.set(0);
   }
@@ -245,7 +245,7 @@ export class HeapMonitor {
       if (!isToBlame(replica, expected)) continue;
       const what = `a copy of shard ${shardId} does not fit (${heapText(...this.#figuresOf(limit))})`;
       const error = new OpError("DL_ERR_HEAP_FULL", `${what}: ${RAISE[limit]}, or add a host`);
-      this.#parts.env.logger.warn({ shardId, replicaId, error: error.message }, "a new replica is given up");
+      this.#parts.env.logger.warn({ shardId, replicaId, error: error.message }, "abandoned a new replica");
       this.#newReplicas.delete(shardId);
       if (replica === undefined) start.abort(error);
       else this.#parts.giveUp(replica, error);
@@ -376,7 +376,7 @@ export class HeapMonitor {
     this.#gauges?.full.set(Number(reached !== undefined));
     if (isFull)
       logger.warn({ ...fields, code: "DL_ERR_HEAP_FULL" }, `the ${limit} is full: shards in memory only delete`);
-    else if (reached === undefined) logger.info(fields, `the ${limit} has room again: writes resume`);
+    else if (reached === undefined) logger.info(fields, `the ${limit} has free space again: writes resume`);
     this.#tell();
   }
 

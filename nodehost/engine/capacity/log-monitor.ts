@@ -188,7 +188,7 @@ export class LogMonitor {
       const delayMs = before === undefined ? RETRY_MS : Math.min(RETRY_MS_MAX, before.delayMs * 2);
       this.#failures.set(replica, { ...cause, delayMs, retryAtMs: this.#ports.now() + delayMs });
       const { shardId, replicaId } = replica;
-      this.#ports.logger.warn({ shardId, replicaId, error }, "making room in the log failed");
+      this.#ports.logger.warn({ shardId, replicaId, error }, "could not free space in the log");
     }
   }
 }

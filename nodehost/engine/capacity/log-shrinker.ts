@@ -89,7 +89,7 @@ export class LogShrinker {
   /** Takes a snapshot of the replica and drops its entries. Undefined if it does not run. */
   #relieve(key: ReplicaKey): Promise<void> | undefined {
     const snapshotter = this.#ports.running(key)?.snapshotter;
-    snapshotter?.unpin("the disk of this host needs the room");
+    snapshotter?.unpin("this host needs the disk space");
     return snapshotter?.relieve(this.#isOnReserve).catch((error: unknown) => {
       // Another snapshot is being saved, or nothing was applied yet. The next round finds what is left.
       if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))

@@ -67,7 +67,7 @@ export class LeaderlessShards {
 
   constructor(ports: LeaderlessPorts) {
     this.#ports = ports;
-    const help = `Replicas that run, and have known no leader for ${LONG_MS / 1000} seconds; without shard 0`;
+    const help = `Running replicas that have had no leader for ${LONG_MS / 1000} seconds, excluding shard 0`;
     this.#gauge = ports.env.metrics.gauge("drumline_replicas_leaderless", help);
     this.#gauge.set(0);
   }

@@ -21,7 +21,10 @@ export interface LatencyMeters {
 
 /** `clients` also gets every sample of a proposal. */
 export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
-  const propose = metrics.histogram("drumline_propose_ms", "Time from proposal to result on this host; sampled");
+  const propose = metrics.histogram(
+    "drumline_propose_ms",
+    "Write latency from proposal to result on this host; sampled",
+  );
   const observe = (tookMs: number): void => {
     propose.observe(tookMs);
     clients?.observe(tookMs);

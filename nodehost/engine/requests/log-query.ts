@@ -71,7 +71,7 @@ export class LogQueries {
     range: LogRange,
   ): Promise<LogQueryResult> {
     if (this.#open >= LIMITS.logQueriesMax) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `${this.#open} queries of the log are under way`);
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many log queries are in flight: ${this.#open}`);
     }
     replica.snapshotter.hasLogReader = true;
     this.#open += 1;

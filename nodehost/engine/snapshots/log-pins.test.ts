@@ -51,7 +51,7 @@ test("a member that is slower than the writes loses the log", () => {
   later(1_000, 0);
   pins.sent(2);
   assert.deepEqual([later(1_100, 300), later(1_300, 400), later(1_400, 900)], [300, 1_290, 1_390]);
-  assert.deepEqual(state.behind, ["it does not gain on the log"]);
+  assert.deepEqual(state.behind, ["the member is not catching up with the log"]);
 });
 
 test("nothing is kept after the end of the leadership, or when the log needs its room", () => {

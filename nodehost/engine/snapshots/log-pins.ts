@@ -97,7 +97,7 @@ export class LogPins {
       if (isSent && (match === undefined || match >= last)) this.#pins.delete(to);
       else if (isDue && last - pin.index >= pin.gap) {
         this.#pins.delete(to);
-        if (pin.index < compactTo) this.#owner.onBehind(to, "it does not gain on the log");
+        if (pin.index < compactTo) this.#owner.onBehind(to, "the member is not catching up with the log");
       } else {
         if (isDue) this.#expectGain(pin, last);
         bound = Math.min(bound, pin.index);

@@ -184,7 +184,7 @@ export class Rehearsal {
       const { current, findings } = this.#checks;
       if (Object(error).code === "ERR_SCRIPT_EXECUTION_TIMEOUT" && current !== undefined) {
         this.#hangs = true;
-        findings.add(current, { cause: "hangs", error: `it has not returned for ${limitMs} ms, which ends a host` });
+        findings.add(current, { cause: "hangs", error: `it has not returned for ${limitMs} ms, which crashes a host` });
       }
       throw error;
     }

@@ -97,7 +97,7 @@ export class RowSpool {
       use(this.#file);
     } catch (error) {
       const what = `the rows of the backup cannot wait in ${this.#directory}: ${errorText(error)}`;
-      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}; set TMPDIR to a directory with room for them`);
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}; set TMPDIR to a directory with enough free space`);
     }
   }
 

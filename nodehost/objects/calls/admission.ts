@@ -164,5 +164,5 @@ export class Admission {
 /** The web server has checked its own copy of the definition, which may be newer than this host's. */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
   if (authorize === undefined)
-    throw invalid(`${name} is not open to pages: its definition on the hosts has no authorize`);
+    throw invalid(`${name} is not open to browser clients: its definition on the hosts has no authorize`);
 }

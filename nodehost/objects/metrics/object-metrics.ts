@@ -10,22 +10,22 @@ import type { TimedRuns } from "../run/method-counters.js";
 import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
 
 const DATA_GAUGES = [
-  ["object_rows", "rows", "Rows of collections, with removed ones that are not freed yet, by keyspace"],
-  ["object_index_unfilled", "unfilled", "Objects that the fill of new indexes has not reached yet, by keyspace"],
+  ["object_rows", "rows", "Collection rows, including deleted rows that are not freed yet, by keyspace"],
+  ["object_index_unfilled", "unfilled", "Objects not yet added to a new index, by keyspace"],
   [
     "object_index_left_out",
     "leftOut",
     "Objects that an index leaves out because their value could not be calculated, by keyspace",
   ],
-  [
-    "objects_newer",
-    "newer",
-    "Objects that are refused because a newer version than the hosts' wrote them, by keyspace",
-  ],
+  ["objects_newer", "newer", "Objects that are rejected because a newer application version wrote them, by keyspace"],
   ["objects_held", "held", "Objects whose timers, alarm and expiry wait for an import to finish, by keyspace"],
-  ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
-  ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],
-  ["object_effects_running", "runningEffects", "Attempts of effects that run, by keyspace"],
+  ["object_timers", "timers", "Scheduled timers and expiries, by keyspace"],
+  [
+    "object_effects",
+    "effects",
+    "Effects that are pending, running, or waiting for their done or failed handler, by keyspace",
+  ],
+  ["object_effects_running", "runningEffects", "Effect attempts in flight, by keyspace"],
   ["object_frozen_shards", "frozen", "Shards whose calls wait for a split, by keyspace"],
 ] as const;
 
@@ -63,12 +63,12 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
     ),
     gauge(
       "object_stopped",
-      "Failing tasks that have ended hosts and are not tried again, by keyspace, type and method",
+      "Tasks that are no longer retried because they crashed hosts, by keyspace, type and method",
       failing.map((row) => ({ labels: labelsOf(row), value: row.stopped })),
     ),
     gauge(
       "object_given_up",
-      "Listed effects that have failed for good and have no failed, by keyspace, type and method",
+      "Recorded effects that failed permanently and have no failed handler, by keyspace, type and method",
       givenUp.map((row) => ({ labels: labelsOf(row), value: row.count })),
     ),
     gauge(
@@ -83,7 +83,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
     ),
     gauge(
       "object_budget_ratio",
-      "Used share of a budget in the fullest shard, or of its host's if that is fuller, by keyspace and budget: answers, inbox, outbox, failed or effects",
+      "Fraction of a budget used by the fullest shard, or by its host if that is higher, by keyspace and budget: answers, inbox, outbox, failed or effects",
       [...keyspaces].flatMap(([keyspace, { budgets }]) =>
         Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
       ),
@@ -99,7 +99,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
     },
     {
       name: "drumline_object_run_seconds",
-      help: "Time from the arrival of a call, or the turn of an alarm or message, to its answer, by keyspace, type and method",
+      help: "Latency from a call's arrival, or an alarm's or message's turn to run, to its result, by keyspace, type and method",
       kind: "histogram",
       samples: runs.flatMap(histogramOf),
     },

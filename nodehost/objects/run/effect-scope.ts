@@ -107,7 +107,7 @@ export class EffectScopes {
     const fields = { origin, ...details, ...(leftOut > 0 && { leftOut }) };
     if (hasEnded) {
       const message = "an error was left unhandled, on a connection or timer that an earlier effect made";
-      logger.error({ ...fields, contextOf: what }, `${message}; the host goes on`);
-    } else logger.error({ ...fields, method: what, key }, "an effect left an error unhandled; the host goes on");
+      logger.error({ ...fields, contextOf: what }, `${message}; the host keeps running`);
+    } else logger.error({ ...fields, method: what, key }, "an effect left an error unhandled; the host keeps running");
   }
 }

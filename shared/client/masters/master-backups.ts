@@ -109,7 +109,7 @@ export class BackupCalls {
       });
       if (progress?.running === false) return { done: progress };
       if (progress) await onProgress?.(progress);
-      return { waits: `backup ${id} goes on` };
+      return { waits: `backup ${id} is still running` };
     });
   }
 

@@ -357,7 +357,10 @@ class Pass {
     if (entry !== undefined) await this.#prepareHold(entry);
     for (const text of ignoredFields(given, kind)) this.#warn(place, text);
     if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= (this.#parts.time?.() ?? 0))
-      this.#warn(place, "expireAt has passed, so the object is removed at once; later lines may have that too");
+      this.#warn(
+        place,
+        "expireAt has passed, so the object is removed immediately; this may also apply to later lines",
+      );
     return entry;
   }
 

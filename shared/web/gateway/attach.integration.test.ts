@@ -317,7 +317,7 @@ test("an exception while a page is admitted ends only its connection", async (t)
   const { url, log } = await serve(t);
   const failing = t.mock.method(WebSocketServer.prototype, "handleUpgrade", secret);
   await new RawPage(t, url, "ann").ended;
-  assert.match(log.join(), /a page could not be admitted.*a secret of the server/);
+  assert.match(log.join(), /could not accept a browser client.*a secret of the server/);
   failing.mock.restore();
   assert.equal(await pageOf(t, url, "ann").object<Room>("room", "beside").count(), 0);
 });

@@ -52,7 +52,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
       .then((opened) => opened.admit(request, socket, head))
       .catch((error) => {
         socket.destroy();
-        monitor.warn("a page could not be admitted", { error: errorText(error) });
+        monitor.warn("could not accept a browser client's connection", { error: errorText(error) });
       });
   };
   let clientFile: Promise<ClientFile> | undefined;
@@ -63,7 +63,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
         sendClient(await clientFile, request, response);
       })
       .catch((error) => {
-        monitor.warn("the client for pages cannot be served", { error: errorText(error) });
+        monitor.warn("cannot serve the browser client's script", { error: errorText(error) });
         if (response.headersSent) response.destroy();
         else response.writeHead(500).end();
       });

@@ -169,7 +169,7 @@ export class Connection {
     // An ended login and a silent page are normal, and need no warning.
     if (kind === "login" || kind === "silent") return;
     this.#webSocket.pause();
-    monitor.warn(`a page was cut off: ${kind}`, { caller: this.caller, reason });
+    monitor.warn(`a browser client was disconnected: ${kind}`, { caller: this.caller, reason });
   }
 
   #beat(): void {
@@ -181,7 +181,7 @@ export class Connection {
     if (this.signal.aborted) return;
     let request: Request;
     try {
-      if (!isBinary) throw new Error("a message of a page is text");
+      if (!isBinary) throw new Error("a browser client sent a text message, expected binary");
       request = readRequest(data);
     } catch (error) {
       this.cutOff("malformed", errorText(error));

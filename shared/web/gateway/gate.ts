@@ -112,7 +112,7 @@ export class Gate {
     if (verdict === "authenticate") return refuse(verdict, CLOSE.later, "the login cannot be checked");
     const { caller } = verdict;
     if ((this.#connections.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;
-    monitor.warn("a page was refused at the limit connectionsPerCaller", { caller, connectionsPerCaller });
+    monitor.warn("a browser client was refused at the limit connectionsPerCaller", { caller, connectionsPerCaller });
     return refuse("connectionsPerCaller", CLOSE.later, "this user has too many connections");
   }
 

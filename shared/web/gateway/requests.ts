@@ -82,9 +82,9 @@ export function checkOpen(
 ): void {
   const { type, key, name } = request;
   const definition =
-    types.get(type) ?? refuse(`the type ${quoted(type)} is not open to pages`, "DL_ERR_NOT_AUTHORIZED");
+    types.get(type) ?? refuse(`the type ${quoted(type)} is not open to browser clients`, "DL_ERR_NOT_AUTHORIZED");
   if (key.length > KEY_CHARS_MAX || !key.isWellFormed()) {
-    refuse(`key is ${quoted(key)}, expected a text of up to ${KEY_CHARS_MAX} characters`);
+    refuse(`key is ${quoted(key)}, expected a string of up to ${KEY_CHARS_MAX} characters`);
   }
   if (request.kind !== "follow") checkMethod(definition, request);
   else if (!Object.hasOwn(definition.collections ?? {}, name) || definition.collections?.[name]?.follow !== true) {
@@ -99,5 +99,5 @@ function checkMethod(definition: ObjectDefinition, request: Invocation & { reado
   if (kind === "watch" && !isQuery) refuse(`${type} has no query ${quoted(name)}`);
   if (!isQuery && !isCommand) refuse(`${type} has no command or query ${quoted(name)}`);
   if (Object.hasOwn(definition.args, name) || (isQuery && (decodeValue(args) as unknown[]).length === 0)) return;
-  refuse(`${type}.${name} is not open to pages without schemas: add args: { ${name}: […] } to ${type}`);
+  refuse(`${type}.${name} is not open to browser clients without schemas: add args: { ${name}: […] } to ${type}`);
 }

@@ -12,7 +12,7 @@ export interface ArchiverStatus {
 
 export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
   const metrics = new TextMetrics();
-  const help = "Age of the last mark that an export can use; infinite if there is none";
+  const help = "Age of the archive's latest recovery point (mark); infinite if there is none";
   // After the clock was set back, a negative age would hide a stuck archiver.
   const ageMs = mark === undefined ? Number.POSITIVE_INFINITY : Math.abs(nowMs - Date.parse(mark.from));
   metrics.gauge("drumline_archive_mark_age_seconds", help, { keyspace, directory }).set(ageMs / MS_PER_SECOND);
