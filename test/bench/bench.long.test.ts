@@ -7,12 +7,12 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import test from "node:test";
-import type { Figure, Row } from "./bench.js";
+import { type Figure, type Row, runBench } from "./bench.js";
 import { goVersion, newEnough } from "./peers.js";
 import { DEFAULT_PLAN } from "./plan.js";
 import { BARE } from "./programs.js";
 import { ratiosOf } from "./report.js";
-import { SCENARIOS } from "./scenarios.js";
+import { rowsFor, SCENARIOS } from "./scenarios.js";
 import { Running, unmeasured } from "./system-run.js";
 import { compare, traceRun } from "./trace.js";
 
@@ -21,6 +21,19 @@ test("no command is acknowledged before two logs have it", async (t) => {
   t.after(() => rm(under, { recursive: true, force: true }));
   const { commands, early } = await traceRun({ ...DEFAULT_PLAN, groups: 6, inFlight: 8 }, 100, under);
   assert.deepEqual({ commands, early }, { commands: 600, early: 0 });
+});
+
+test("the first seconds are a figure of their own, from the same processes", async (t) => {
+  const under = await mkdtemp(path.join(tmpdir(), "bench-test-"));
+  t.after(() => rm(under, { recursive: true, force: true }));
+  const plan = { ...DEFAULT_PLAN, groups: 3, inFlight: 8 };
+  const scenarios = rowsFor(["promise"]).map((row) => ({ ...row, plan, firstMs: 100 }));
+  const window = { warmupMs: 100, measureMs: 100 };
+  const rows = await runBench({ scenarios, programs: [BARE], repetitions: 1, window, under });
+  const [warm, first] = rows.map(({ figures }) => figures.get("bare"));
+  assert.ok(warm !== undefined && first !== undefined && first.median > 0);
+  assert.equal(first.median, warm.measured.firstOpsPerSecond);
+  assert.equal(warm.measured.applied, warm.measured.acked);
 });
 
 test("an acknowledgement is early unless two of three processes flushed before", () => {

@@ -15,7 +15,7 @@ const WINDOW = { warmupMs: 200, measureMs: 400 };
 const CALLS = { shape: "batch", batch: 4 } as const;
 
 function small(id: string, changes: Partial<Plan>): Scenario {
-  const [first] = SCENARIOS;
+  const first = SCENARIOS.find(({ id }) => id === "promise-128");
   assert.ok(first !== undefined);
   return {
     ...first,

@@ -121,10 +121,22 @@ async function runOnce(
   try {
     while (all.length < instances) all.push(await start());
     if (scenario.kills !== undefined) return await running.kills(scenario.kills);
-    return scenario.idle === true ? await running.idle(window) : await Running.run(all, window);
+    return scenario.idle === true ? await running.idle(window) : await runLoad(all, window, scenario.firstMs);
   } finally {
     await Promise.all(all.map((one) => one.stop()));
   }
+}
+
+async function runLoad(systems: readonly Running[], window: Window, firstMs: number | undefined): Promise<Measured> {
+  if (firstMs === undefined) return Running.run(systems, window);
+  const first = await Running.run(systems, { warmupMs: 0, measureMs: firstMs });
+  const later = await Running.run(systems, { ...window, warmupMs: Math.max(0, window.warmupMs - firstMs) });
+  return {
+    ...later,
+    firstOpsPerSecond: Math.round(first.opsPerSecond),
+    failed: first.failed + later.failed,
+    leadersLost: first.leadersLost + later.leadersLost,
+  };
 }
 
 /** The rate of an open loop is a share of what the same system reached in the row that `partOf` names. */

@@ -40,6 +40,8 @@ export interface Scenario {
   readonly idle?: boolean;
   /** Time before the measured window; absent = the default of all rows. */
   readonly warmupMs?: number;
+  /** This much of the beginning of the warm-up is measured too, as `firstOpsPerSecond`. */
+  readonly firstMs?: number;
   /** Takes another figure from the runs of that earlier row. */
   readonly ofRow?: string;
   /** Environment variables of the processes. */
@@ -128,16 +130,32 @@ const SATURATED = {
 };
 const OF_OVERLOAD = { ...SATURATED, ofRow: "overload", goals: WITHIN_LIMIT };
 
+const FIRST_MS = 2_000;
+
+/** Adds a row for the throughput of new processes, which the row itself skips as part of its warm-up. */
+function withFirstSeconds(row: Scenario): Scenario[] {
+  const first: Scenario = {
+    ...row,
+    id: `${row.id}-first`,
+    title: `${row.title}: the first ${FIRST_MS / 1000} s`,
+    value: (m) => m.firstOpsPerSecond ?? 0,
+    goals: [],
+    ofRow: row.id,
+    quick: false,
+  };
+  return [{ ...row, firstMs: FIRST_MS }, first];
+}
+
 export const SCENARIOS: readonly Scenario[] = [
-  {
+  ...withFirstSeconds({
     id: "promise",
     title: "48 groups × 64, 16 B, in process",
     plan: plan(),
     ...rate,
-    goals: goals(undefined, 2.5),
+    goals: goals(undefined, 4),
     only: WITH_GROUPS,
     quick: true,
-  },
+  }),
   {
     id: "batch",
     title: "48 groups × 64, 16 B, proposeBatch of 64",
@@ -155,14 +173,14 @@ export const SCENARIOS: readonly Scenario[] = [
     goals: goals(0.6, 1.5),
     only: WITH_GROUPS,
   },
-  {
+  ...withFirstSeconds({
     id: "promise-1k",
     title: "48 groups × 64, 1 KiB",
     plan: plan({ payloadBytes: 1024, snapshotEntries: 2_000 }),
     ...rate,
-    goals: goals(undefined, 1.5),
+    goals: goals(undefined, 2),
     only: WITH_GROUPS,
-  },
+  }),
   {
     id: "one-1",
     title: "1 group × 1, 16 B: median latency",

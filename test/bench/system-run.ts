@@ -26,6 +26,8 @@ export interface Program {
 /** Results of one run, for all processes together. */
 export interface Measured {
   readonly opsPerSecond: number;
+  /** Throughput at the beginning of the warm-up, in rows with `firstMs`. */
+  readonly firstOpsPerSecond?: number;
   readonly p50Ms: number;
   readonly p90Ms: number;
   readonly p99Ms: number;
@@ -149,6 +151,9 @@ export class Running {
   readonly #plan: Plan;
   readonly children: Child[];
   #members: readonly string[] = [];
+  /** Commands of all runs so far, because the state machines keep counting from one run to the next. */
+  #acked = 0;
+  #failed = 0;
 
   private constructor(program: Program, dir: string, plan: Plan) {
     this.#program = program;
@@ -189,12 +194,12 @@ export class Running {
   async #run(window: Window): Promise<Counts & { readonly reports: Report[] }> {
     const reports = await this.#ask({ kind: "run", window });
     const sum = (pick: (r: Report) => number): number => reports.reduce((total, r) => total + pick(r), 0);
-    const acked = sum((r) => r.acked);
-    const failed = sum((r) => r.failed);
-    const { applied } = await this.#equal(acked, failed);
+    this.#acked += sum((r) => r.acked);
+    this.#failed += sum((r) => r.failed);
+    const { applied } = await this.#equal(this.#acked, this.#failed);
     const { ratePerSecond } = this.#plan;
     const offeredPerSecond = sum((r) => (r.offered === undefined ? ratePerSecond : (1000 * r.offered) / r.measuredMs));
-    return { reports, acked, applied, offeredPerSecond };
+    return { reports, acked: this.#acked, applied, offeredPerSecond };
   }
 
   async idle(window: Window): Promise<Measured> {
