@@ -50,7 +50,10 @@ export class SortedKeys {
   }
 
   toArray(): string[] {
-    return this.#chunks.flat();
+    // `flat` takes several times as long, and this runs in one step at the start of each snapshot.
+    const keys: string[] = [];
+    for (const chunk of this.#chunks) keys.push(...chunk);
+    return keys;
   }
 
   /** The set must not change during the iteration. */

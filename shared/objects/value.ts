@@ -108,6 +108,12 @@ export function encodeWith(value: unknown, what: string, encoding: Encoding, lev
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
 
+/** True if a value with this `EXACT` encoding certainly has the same `PORTABLE` encoding. It decodes nothing. */
+export function isSurelyPortable(exact: Uint8Array): boolean {
+  const { includes } = Uint8Array.prototype;
+  return !includes.call(exact, Tag.Dictionary) && !includes.call(exact, Tag.Hole);
+}
+
 /** False if the encoded value certainly holds no Date. It decodes nothing. */
 export function mayHoldDate(bytes: Uint8Array): boolean {
   return bytes.includes(Tag.Date);
@@ -142,6 +148,12 @@ export function decodeValue(bytes: Uint8Array): unknown {
   const value = reader.value();
   reader.end();
   return value;
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state. Encoding it checks its parts. */
+export function checkTree(state: unknown, what: string): Tree {
+  if (isPlain(state) || Array.isArray(state)) return state;
+  throw invalid(`${what} must be a plain object or an array`);
 }
 
 /** Reads a state. Throws MalformedError. */
@@ -633,7 +645,11 @@ export class ValueReader {
 
   /** Passes over a text or bytes, and returns the offset at which they begin. */
   skipBlob(): number {
-    return this.#take(this.varint());
+    const start = this.#at + 1;
+    const length = this.#bytes[start - 1] ?? 0;
+    if (length > 0x7f || start + length > this.#bytes.length) return this.#take(this.varint());
+    this.#at = start + length;
+    return start;
   }
 
   /**
@@ -645,7 +661,8 @@ export class ValueReader {
     if (tag === Tag.Text) return LEAST_HEAP.header + this.#skipText();
     if (tag === Tag.Text16) return LEAST_HEAP.header + this.blob().length;
     if (tag >= Tag.Array && tag <= Tag.Dictionary) return this.#skipContainer(tag, depth);
-    if (tag === Tag.Bytes) this.skipBlob();
+    if (tag === Tag.Integer) this.varint();
+    else if (tag === Tag.Bytes) this.skipBlob();
     else {
       // The other values are small, or rare.
       this.#at -= 1;
@@ -667,13 +684,18 @@ export class ValueReader {
     const count = this.count();
     let bytes = LEAST_HEAP.container + LEAST_HEAP.part * count;
     for (let left = count; left > 0; left--) {
-      if (isRecord && this.skips("__proto__")) throw new MalformedError("a value has the key __proto__");
-      if (isRecord) this.skipBlob();
+      if (isRecord) this.#skipKey();
       else if (tag === Tag.Map) bytes += this.skipValue(depth + 1);
       if (tag === Tag.Array && this.#bytes[this.#at] === Tag.Hole) this.#at += 1;
       else bytes += this.skipValue(depth + 1);
     }
     return bytes;
+  }
+
+  #skipKey(): void {
+    const mayBeReserved = this.#bytes[this.#at] === "__proto__".length;
+    if (mayBeReserved && this.skips("__proto__")) throw new MalformedError("a value has the key __proto__");
+    this.skipBlob();
   }
 
   #number(): number {

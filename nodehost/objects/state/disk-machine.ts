@@ -27,7 +27,7 @@ import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { prefetchEntries } from "./entry-prefetch.js";
 import { ShardMachine } from "./machine.js";
-import type { MachineOptions, MachineView, SnapshotParts } from "./snapshot.js";
+import type { BulkParts, MachineOptions, MachineView } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
 
@@ -315,10 +315,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 }
 
-function loadersOf({ objects, rows }: Opened["tables"]): Pick<SnapshotParts, "object" | "row"> {
+function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkParts, "objectFrame" | "row"> {
   const readObject = encodedObjectReader();
   return {
-    object: (r, _, content) => objects.load(readObject(r, content), hashOfObject(content)),
+    objectFrame: (bytes, start, end) =>
+      objects.load(readObject(bytes, start, end), hashOfObject(bytes.subarray(start, end))),
     row(r) {
       const row = { prefix: r.text(), key: r.text(), value: r.blob() };
       rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));

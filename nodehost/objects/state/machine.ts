@@ -61,6 +61,7 @@ import { patchState } from "./patch-state.js";
 import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
+  type BulkParts,
   type MachineOptions,
   type MachineView,
   PIECE_BYTES,
@@ -68,7 +69,6 @@ import {
   readSnapshot,
   type SmallParts,
   type SnapshotHead,
-  type SnapshotParts,
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
@@ -651,7 +651,7 @@ export abstract class ShardMachine {
     tables: Tables,
     source: SnapshotSource,
     signal: AbortSignal,
-    loaders: Pick<SnapshotParts, "object" | "row">,
+    loaders: Pick<BulkParts, "objectFrame" | "row">,
   ): Promise<void> {
     const head = await readSnapshot(source, signal, {
       client: (r, version) => this.#answers.restore(r, version),
@@ -766,8 +766,8 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
     const { objects, rows } = this.memory;
     const readObject = encodedObjectReader();
     await this.recoverInto({ objects, rows }, source, signal, {
-      object(r, _, content) {
-        const object = readObject(r, content);
+      objectFrame(bytes, start, end) {
+        const object = readObject(bytes, start, end);
         objects.load(object, object.leastHeapBytes);
       },
       row(r) {

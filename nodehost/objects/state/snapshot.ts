@@ -177,24 +177,40 @@ type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
 export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
+/** Gets the content of a frame as in `FrameListener`, and must check that it reads exactly up to `end`. */
+type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
+
+/** With `objectFrame` in place of `object`, no view and no reader is allocated for each object. */
+export type BulkParts = Omit<SnapshotParts, "object"> & { readonly objectFrame: ReadFrame };
+
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  { object, client, task, sent, row, givenUp }: SnapshotParts,
+  parts: SnapshotParts | BulkParts,
 ): Promise<SnapshotHead> {
-  const readers = { objects: object, answers: client, tasks: task, sent, rows: row, givenUp };
   let version = 0;
+  const framed =
+    (read: ReadPart): ReadFrame =>
+    (bytes, start, end) => {
+      const content = bytes.subarray(start, end);
+      const r = new ValueReader(content);
+      read(r, version, content);
+      r.end();
+    };
+  const readers: Record<Section, ReadFrame> = {
+    objects: "objectFrame" in parts ? parts.objectFrame : framed(parts.object),
+    answers: framed(parts.client),
+    tasks: framed(parts.task),
+    sent: framed(parts.sent),
+    rows: framed(parts.row),
+    givenUp: framed(parts.givenUp),
+  };
   const frames = new SnapshotFrames({
     onHead: (head) => {
       version = versionOf(head);
     },
-    onFrame: (section, bytes, start, end) => {
-      const content = bytes.subarray(start, end);
-      const r = new ValueReader(content);
-      readers[section](r, version, content);
-      r.end();
-    },
+    onFrame: (section, bytes, start, end) => readers[section](bytes, start, end),
   });
   for await (const chunk of source) {
     signal.throwIfAborted();

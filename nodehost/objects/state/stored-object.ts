@@ -7,6 +7,7 @@
  *           unless it is 0 and nothing follows; varint base version unless it is 0
  */
 import { crc32 } from "node:zlib";
+import { MalformedError } from "../../../shared/codec/bytes.js";
 import { mix32 } from "../../../shared/codec/mix.js";
 import { readTree, skipTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { memoryOf } from "../table/heap-size.js";
@@ -120,26 +121,47 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return readBody(r, shared(r.text()), r.text());
 }
 
+interface Chunk extends Pick<Uint8Array, "buffer" | "byteOffset"> {
+  readonly bytes: Uint8Array;
+  readonly r: ValueReader;
+}
+
 export interface EncodedObject extends Entry<Uint8Array> {
   /** The decoded object would take at least this much of the heap. */
   readonly leastHeapBytes: number;
 }
 
 /**
- * Returns a function like `readObject`, which refuses the same input but makes no state. The value is the body. `r` reads
- * `content`. Objects of one type that follow each other share its string.
+ * Returns a function like `readObject`, which refuses the same input but makes no state. It reads the object from `start`
+ * up to `end`, and the value is a view of its body. Consecutive objects share the reader and the string of their type.
  */
-export function encodedObjectReader(): (r: ValueReader, content: Uint8Array) => EncodedObject {
+export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: number) => EncodedObject {
   let prefix = "";
-  return (r, content) => {
+  let chunk = openChunk(new Uint8Array(0));
+  return (bytes, start, end) => {
+    if (bytes !== chunk.bytes) chunk = openChunk(bytes);
+    const { r, buffer, byteOffset } = chunk;
+    r.seek(start);
     if (!r.skips(prefix)) prefix = r.text();
-    const [key, value] = [r.text(), content.subarray(r.offset)];
+    const key = r.text();
+    const bodyStart = r.offset;
     for (let numbers = 3; numbers > 0; numbers--) r.varint();
     const stateBytes = skipTree(r);
-    const refsBytes = content.length - r.offset;
-    if (refsBytes > 0) readRefs(r);
+    const refsBytes = end - r.offset;
+    if (refsBytes < 0) throw new MalformedError("an object in a snapshot is longer than its frame");
+    if (refsBytes > 0) {
+      const refs = new ValueReader(bytes.subarray(r.offset, end));
+      readRefs(refs);
+      refs.end();
+    }
+    const value = new Uint8Array(buffer, byteOffset + bodyStart, end - bodyStart);
     return { prefix, key, value, leastHeapBytes: STORED_BYTES + stateBytes + refsBytes };
   };
+}
+
+/** Reading `buffer` is a call into the runtime, which `subarray` would repeat for each object. */
+function openChunk(bytes: Uint8Array): Chunk {
+  return { bytes, r: new ValueReader(bytes), buffer: bytes.buffer, byteOffset: bytes.byteOffset };
 }
 
 /** Takes the bytes of `writeObject`. */

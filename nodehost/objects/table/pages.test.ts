@@ -39,10 +39,11 @@ for (const seed of seedsOf(2, 40)) {
         if (random.int(10) < (round < 20 ? 2 : 9) || !Pages.fits(key, value.length)) {
           pages.delete(key);
           model.delete(key);
-          continue;
+        } else {
+          if (!pages.append(key, value)) pages.set(key, value);
+          model.set(key, hexOf(value));
         }
-        if (!pages.append(key, value)) pages.set(key, value);
-        model.set(key, hexOf(value));
+        if (step % 2 === 0) assert.equal(hexOf(pages.get(key)), model.get(key));
       }
       assert.deepEqual(listOf(view), expected);
     }

@@ -27,6 +27,14 @@ export interface PageEntry {
   readonly value: Uint8Array;
 }
 
+/** Where the entry of a key is, or belongs. */
+interface Position {
+  readonly key: string;
+  readonly name: string;
+  readonly page: string;
+  readonly at: number;
+}
+
 export class Pages {
   readonly #pages = new SortedKeys();
   /** Has room for a page and an entry. */
@@ -35,6 +43,8 @@ export class Pages {
   #appended = 0;
   /** No name is higher. */
   #highest: string | undefined;
+  /** The last search, until any page changes. A write reads its key first, and so needs only one search. */
+  #found: Position | undefined;
 
   /** Only such entries may be set. */
   static fits(key: string, valueBytes: number): boolean {
@@ -44,18 +54,14 @@ export class Pages {
 
   /** The bytes are valid until the next call of any method. */
   get(key: string): Uint8Array | undefined {
-    const name = nameOf(key);
-    const page = this.#pageOf(name);
-    const at = placeOf(name, page);
+    const { name, page, at } = this.#find(key);
     if (!hasAt(page, at, name)) return undefined;
     const buffer = this.#scratch();
     return buffer.subarray(0, buffer.write(page.slice(at + name.length + HEAD_BYTES, endOf(page, at)), "latin1"));
   }
 
   set(key: string, value: Uint8Array): void {
-    const name = nameOf(key);
-    const page = this.#pageOf(name);
-    const at = placeOf(name, page);
+    const { name, page, at } = this.#find(key);
     const rest = hasAt(page, at, name) ? endOf(page, at) : at;
     const end = at + name.length + HEAD_BYTES + value.length;
     const buffer = this.#scratch();
@@ -76,9 +82,7 @@ export class Pages {
   }
 
   delete(key: string): void {
-    const name = nameOf(key);
-    const page = this.#pageOf(name);
-    const at = placeOf(name, page);
+    const { name, page, at } = this.#find(key);
     if (!hasAt(page, at, name)) return;
     const [buffer, rest] = [this.#scratch(), endOf(page, at)];
     buffer.copyWithin(at, rest, buffer.write(page, "latin1"));
@@ -116,6 +120,15 @@ export class Pages {
     this.#appended = 0;
   }
 
+  #find(key: string): Position {
+    this.#endAppending();
+    if (this.#found?.key === key) return this.#found;
+    const name = nameOf(key);
+    const page = this.#pageOf(name);
+    this.#found = { key, name, page, at: placeOf(name, page) };
+    return this.#found;
+  }
+
   /** The page in which the name is or belongs; empty if there are no pages. */
   #pageOf(name: string): string {
     this.#endAppending();
@@ -124,6 +137,7 @@ export class Pages {
 
   /** Replaces a page, or none if it is empty, with the entries at the beginning of the buffer. */
   #replace(old: string, length: number): void {
+    this.#found = undefined;
     const buffer = this.#scratch();
     if (old !== "" && length > 0 && length <= PAGE_BYTES) {
       this.#pages.replace(old, buffer.toString("latin1", 0, length));
