@@ -79,3 +79,13 @@ test("what JSON.parse would alter is refused with its place", () => {
   };
   for (const [text, message] of Object.entries(cases)) assert.throws(() => parse(text), message);
 });
+
+test("no string hides a duplicate name, a rounded number or deep nesting", () => {
+  const tricky = fc.string({ unit: fc.constantFrom(...'"\\:[]{}1e') }).map((text) => JSON.stringify(text));
+  const property = fc.property(tricky, json, (name, value) => {
+    assert.throws(() => parse(`[${name},{${name}:${value},${name}:${name}}]`), /occurs twice/);
+    assert.throws(() => parse(`[${name},-9007199254740993,${name}]`), /would become/);
+    assert.throws(() => parseJson(`[${name},[[${name}]]]`, 2), /nested too deeply/);
+  });
+  fc.assert(property, { ...SEEDED, numRuns: 300 });
+});

@@ -13,13 +13,65 @@ const SURE_DIGITS = 15;
 /** The most digits that `toExponential` writes. */
 const DIGITS_MAX = 101;
 const SHOWN_CHARS_MAX = 40;
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
 
 /**
  * Like `JSON.parse`, but refuses what that alters: a name that occurs twice in an object, and a number that would be
  * rounded. Throws a MalformedError that names the place.
  */
 export function parseJson(text: string, depthMax: number): unknown {
+  const names = countNames(text, depthMax);
+  if (names !== undefined) {
+    try {
+      const value: unknown = JSON.parse(text);
+      if (countProperties(value) === names) return value;
+    } catch {
+      // The reader below reports the syntax error with its line and column.
+    }
+  }
   return new JsonReader(text, depthMax).whole();
+}
+
+/**
+ * Counts the property names in valid JSON. `JSON.parse` returns fewer properties exactly if a name is duplicated. Returns
+ * undefined if the text is nested too deeply, or has a number that would be rounded.
+ */
+function countNames(text: string, depthMax: number): number | undefined {
+  let [names, depth] = [0, 0];
+  for (let at = 0; at < text.length; at++) {
+    const character = text[at] ?? "";
+    if (character === '"') at = findClosingQuote(text, at);
+    else if (character === ":") names += 1;
+    else if (character === "[" || character === "{") depth += 1;
+    else if (character === "]" || character === "}") depth -= 1;
+    else if (character >= "0" && character <= "9") {
+      NUMBER.lastIndex = at;
+      const written = NUMBER.exec(text)?.[0] ?? character;
+      if (!isHeld(written, Number(written))) return undefined;
+      at += written.length - 1;
+    }
+    if (depth > depthMax) return undefined;
+  }
+  return names;
+}
+
+function findClosingQuote(text: string, opening: number): number {
+  let at = opening + 1;
+  for (; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code === QUOTE) break;
+    if (code === BACKSLASH) at += 1;
+  }
+  return at;
+}
+
+function countProperties(value: unknown): number {
+  if (typeof value !== "object" || value === null) return 0;
+  const items: unknown[] = Array.isArray(value) ? value : Object.values(value);
+  let count = items === value ? 0 : items.length;
+  for (const item of items) count += countProperties(item);
+  return count;
 }
 
 /**
@@ -33,6 +85,7 @@ export function escapeJson(json: string): string {
   );
 }
 
+/** Several times slower than `JSON.parse`, so it only runs to locate an error. */
 class JsonReader {
   readonly #text: string;
   readonly #depthMax: number;

@@ -90,3 +90,17 @@ test("random bytes are a watched query, or a wrong argument", () => {
   });
   fc.assert(property, SEEDED);
 });
+
+test("ordinary JSON is written the same way beside a tagged value", () => {
+  const property = fc.property(fc.jsonValue({ stringUnit: "binary" }), (value) => {
+    assert.equal(valueToJson([value, 1n]), `[${valueToJson(value)},{"$bigint":"1"}]`);
+  });
+  fc.assert(property, { ...SEEDED, numRuns: 300 });
+  assert.equal(valueToJson(Object.assign([1], { toJSON: () => 2 })), "[1]");
+});
+
+test("a tagged value under the name __proto__ does not become the prototype", () => {
+  const value = Object(valueFromJson('{"__proto__":{"$set":[]}}', "line"));
+  assert.equal(Object.getPrototypeOf(value), Object.prototype);
+  assert.deepEqual(Object.entries(value), [["__proto__", new Set()]]);
+});

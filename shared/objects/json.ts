@@ -43,7 +43,19 @@ class WrongValue extends Error {}
 
 /** Writes a state, argument or answer as one line of JSON. */
 export function valueToJson(value: unknown): string {
-  return escapeJson(jsonOf(value));
+  return escapeJson(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value));
+}
+
+/** True if `JSON.stringify`, which is much faster, returns the same text as `jsonOf`. */
+function isOrdinaryJson(value: unknown): boolean {
+  if (typeof value === "number") return !Object.is(value, -0);
+  if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean";
+  if (value === null) return true;
+  if ("toJSON" in value) return false;
+  const isList = Array.isArray(value);
+  if (!isList && (!isPlain(value) || isDictionary(value) || tagOf(value) !== undefined)) return false;
+  for (const item of isList ? value : Object.values(value)) if (!isOrdinaryJson(item)) return false;
+  return true;
 }
 
 function jsonOf(value: unknown): string {
@@ -80,7 +92,7 @@ function tagOf(value: Plain): string | undefined {
   return keys.length === 1 ? keys.find((key) => TAGS.has(key)) : undefined;
 }
 
-/** `path` has the keys from the outermost value to this one. */
+/** `path` has the keys from the outermost value to this one. Plain objects in `json` are changed in place. */
 function revive(json: unknown, path: unknown[]): unknown {
   if (path.length > LEVELS_MAX) throw new Error(`it is nested deeper than ${DEPTH_MAX} levels`);
   const inner = (item: unknown, key: unknown): unknown => {
@@ -98,7 +110,12 @@ function revive(json: unknown, path: unknown[]): unknown {
   const tag = tagOf(json);
   const content = tag === undefined ? json : json[tag];
   if ((tag === undefined || tag === "$object") && isPlain(content)) {
-    return Object.fromEntries(Object.entries(content).map(([key, item]) => [key, inner(item, key)]));
+    for (const key of Object.keys(content)) {
+      const item = content[key];
+      const revived = inner(item, key);
+      if (revived !== item) content[key] = revived;
+    }
+    return content;
   }
   if (tag === "$undefined" && content === true) return undefined;
   const value = typeof content === "string" ? scalarOf(tag, content) : collectionOf(tag, content, inner);

@@ -114,7 +114,8 @@ class SeenObjects {
     const places = this.#places.get(slot) ?? new Map<string, number>();
     this.#places.set(slot, places);
     const name = `${record.type} ${record.key}`;
-    const checksum = crc32(valueToJson(record));
+    // JSON lacks undefined, so that value would put every record on the slow path of `valueToJson`.
+    const checksum = crc32(valueToJson({ ...record, version: record.version ?? null, wakeAt: record.wakeAt ?? null }));
     const place = places.get(name);
     if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];
     places.set(name, this.#numbers.length);

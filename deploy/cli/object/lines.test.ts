@@ -76,3 +76,14 @@ test("a damaged file is read, or refused by its name", async () => {
     );
   }
 });
+
+test("a byte that is not UTF-8 is reported with its line, anywhere in a chunk", async () => {
+  const lineBytes = 10_000;
+  for (let line = 1; line <= 15; line++) {
+    for (const column of [100, lineBytes - 2]) {
+      const bytes = Buffer.from(`${lineOf("a").padEnd(lineBytes - 1)}\n`.repeat(15));
+      bytes[(line - 1) * lineBytes + column] = 0xc3;
+      await assert.rejects(keysOf(bytes), new RegExp(`line ${line} is not UTF-8`));
+    }
+  }
+});

@@ -1,8 +1,10 @@
 /** Reads a file with one object per line, as `object export` writes it or as an editor has saved it since. */
 
+import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
+import { RECORD_FIELDS } from "../../../shared/client/objects/record-kinds.js";
 import { errorText } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js";
@@ -10,6 +12,7 @@ import { LIMITS } from "../../../shared/limits.js";
 
 /** One byte of a value takes up to 22 characters of JSON. A state with a page of rows and one of timers has under 2 MiB. */
 const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
+const FIELDS: ReadonlySet<string> = new Set(Object.values(RECORD_FIELDS).flat());
 const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
 const ONE_PER_LINE = `expected one object on each line, as jq -c 'if type == "array" then .[] else . end' writes them`;
 
@@ -45,7 +48,7 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
       const problem = decoder === undefined ? encodingProblem(chunk) : undefined;
       if (problem !== undefined) throw new Error(`it is ${problem}, expected plain UTF-8`);
       decoder ??= decoderFor(chunk);
-      for (const piece of piecesOf(chunk)) {
+      for (const piece of piecesOf(chunk, decoder.encoding)) {
         const text = decoder.decode(piece, { stream: true });
         yield (last === "\r" ? text.replace(/^\n/, "") : text).replace(/\r\n?/g, "\n");
         last = text.slice(-1) || last;
@@ -58,8 +61,16 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
   }
 }
 
-/** Cuts after each line feed, so that the lines before a wrong byte are counted before the decoder fails. */
-function* piecesOf(chunk: Buffer): Generator<Buffer> {
+/**
+ * Cuts after each line feed, so that the lines before a wrong byte are counted before the decoder fails. Complete lines
+ * of valid UTF-8 cannot fail, and stay in one piece.
+ */
+function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
+  const [first, last] = [chunk.indexOf("\n") + 1, chunk.lastIndexOf("\n") + 1];
+  if (encoding === "utf-8" && isUtf8(chunk.subarray(first, last))) {
+    yield* [chunk.subarray(0, first), chunk.subarray(first, last), chunk.subarray(last)];
+    return;
+  }
   for (let start = 0; start < chunk.length; ) {
     const end = chunk.indexOf("\n", start) + 1 || chunk.length;
     yield chunk.subarray(start, end);
@@ -73,36 +84,27 @@ function recordOf(line: string, place: string): ObjectRecord {
   }
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
-  const {
-    type,
-    key,
-    state: given,
-    version,
-    wakeAt,
-    expireAt,
-    revision: _,
-    ...rest
-  } = Object(valueFromJson(json, place));
-  const { timers, collections, separateRows, separateTimers, collection, rows, wakeVersion, wakeSeed, ...others } =
-    rest;
-  const state = given ?? undefined;
+  const fields = Object(valueFromJson(json, place));
+  const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;
+  const { collections, separateRows, separateTimers, wakeVersion, wakeSeed } = fields;
+  const state = fields.state ?? undefined;
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
-  const [other] = Object.keys(others).filter((name) => name !== "ifRevision");
+  const other = Object.keys(fields).find((name) => !FIELDS.has(name));
   if (other !== undefined)
     throw invalid(
       `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers, revision, ifRevision`,
     );
-  for (const [name, value] of Object.entries({ type, key })) {
-    if (typeof value !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
+  for (const name of ["type", "key"]) {
+    if (typeof fields[name] !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
   }
-  for (const [name, value] of Object.entries({ version, wakeAt, expireAt })) {
-    if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
+  for (const name of ["version", "wakeAt", "expireAt"]) {
+    if (!Number.isSafeInteger(fields[name] ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
     // The import refuses an ifRevision without a value, so that must not get lost here.
-    ...others,
+    ...("ifRevision" in fields && { ifRevision: fields.ifRevision }),
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),
     ...(expireAt !== undefined && { expireAt }),

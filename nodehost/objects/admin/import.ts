@@ -6,7 +6,7 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type ImportId,
   type ImportMode,
@@ -19,6 +19,7 @@ import { shown } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { isConditional } from "../../../shared/objects/revision.js";
 import {
+  checkTree,
   decodeValue,
   EXACT,
   encodeValue,
@@ -264,7 +265,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
     throw invalid(`${what} has version ${shown(version)}, expected 1 to ${definition.version}, which the hosts have`);
   }
   const given = rest["exact"] ?? state;
-  const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const value = checkTree(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
   const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
   const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {

@@ -19,13 +19,18 @@ export function checksumOf(...parts: readonly Part[]): number {
 function hashOf(parts: readonly Part[], factor: number): number {
   let hash = factor;
   for (const part of parts) {
-    for (let at = 0; at < part.length; at++) {
-      hash = Math.imul(hash ^ (typeof part === "string" ? part.charCodeAt(at) : (part[at] ?? 0)), factor);
-      hash ^= hash >>> 15;
-    }
+    // With one loop for each type, V8 compiles both without checks.
+    if (typeof part === "string")
+      for (let at = 0; at < part.length; at++) hash = mixIn(hash, part.charCodeAt(at), factor);
+    else for (let at = 0; at < part.length; at++) hash = mixIn(hash, part[at] ?? 0, factor);
     hash = mix32(hash + part.length);
   }
   return hash;
+}
+
+function mixIn(hash: number, unit: number, factor: number): number {
+  const product = Math.imul(hash ^ unit, factor);
+  return product ^ (product >>> 15);
 }
 
 /** A hash table with linear probing, from 63 bits of a name to the checksums of its content. */

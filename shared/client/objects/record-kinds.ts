@@ -12,7 +12,7 @@ import { shown } from "../../objects/order.js";
 export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
-const FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
+export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
   object: [
     "type",
     "key",
@@ -51,10 +51,10 @@ export function kindOf(record: ObjectRecord): RecordKind {
 /** The warnings for the fields that a record of this kind does not have. */
 export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable<string> {
   for (const [name, value] of Object.entries(record)) {
-    if (FIELDS[kind].includes(name) || !isGiven(value)) continue;
-    yield FIELDS.object.includes(name)
+    if (RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
+    yield RECORD_FIELDS.object.includes(name)
       ? `${name} is ignored in records with ${kind}: put it into the record with the state`
-      : `${JSON.stringify(name)} is ignored, expected ${FIELDS[kind].join(", ")}`;
+      : `${JSON.stringify(name)} is ignored, expected ${RECORD_FIELDS[kind].join(", ")}`;
   }
 }
 

@@ -178,6 +178,9 @@ export class RowImport {
 
   /** Returns the collections of an object's record, with the rows that came before it. */
   async collectionsOf(target: Target, record: ObjectRecord, place: string): Promise<ImportedRows> {
+    if (this.#ahead.size === 0 && !isGiven(record.collections ?? record.separateRows)) {
+      return { collections: [], covered: [], checksum: 0, hasSeparate: false };
+    }
     const what = nameOf(target);
     const all = record.collections ?? {};
     if (!isPlain(all)) throw invalid(`collections of ${what} must be an object, such as { name: { rows: […] } }`);

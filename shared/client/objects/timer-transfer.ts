@@ -75,6 +75,9 @@ export class TimerImport {
 
   /** All timers of an object's record, with those that came before it. */
   async timersOf(shardId: ShardId, record: ObjectRecord): Promise<ImportedTimers> {
+    if (this.#ahead.size === 0 && !isGiven(record.timers ?? record.separateTimers ?? record.expireAt)) {
+      return { pages: [], checksum: 0, hasSeparate: false };
+    }
     const what = nameOf(record);
     const separate = this.#ahead.get(what)?.timers ?? [];
     const stated = countOf(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
