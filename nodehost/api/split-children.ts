@@ -5,13 +5,14 @@
  * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
  * before its record is appended; without the record the replica does not exist.
  */
+import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
 import type { NewChild, ReplicaSettings, SplitReport } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { completeConfig, type StoppedShard } from "../engine/index.js";
 import type { BootstrapRecord } from "../logdb/port.js";
-import { SnapshotReader } from "../rsm/index.js";
+import { SnapshotReader, type SnapshotSink } from "../rsm/index.js";
 import type { Parts } from "./parts.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
@@ -41,6 +42,8 @@ interface Birth {
 }
 
 const FIRST_TERM = 1;
+/** A child may be this far behind in writing its snapshot before the parent's stream waits for it. */
+const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
 export async function storeChildren(parts: Parts, objects: SplitObjects, order: ChildrenOrder): Promise<void> {
@@ -83,13 +86,7 @@ async function land({ parts, order, parent, index }: Birth, place: StoppedShard,
   const { kind, app } = parent;
   const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
   const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
-  const meta = await place.snapshots.create(
-    header,
-    async (sink) => {
-      for await (const bytes of payload) await sink.write(bytes);
-    },
-    new AbortController().signal,
-  );
+  const meta = await place.snapshots.create(header, (sink) => writeBehind(payload, sink), new AbortController().signal);
   const { assumeNew: _, ...config } = completeConfig({ shardId, replicaId, ...order.settings, managed: true });
   await place.append({
     shardId,
@@ -98,6 +95,32 @@ async function land({ parts, order, parent, index }: Birth, place: StoppedShard,
     snapshot: { meta, reset: true },
     hardState: { term: FIRST_TERM, vote: 0, commit: index },
   });
+}
+
+/**
+ * Keeps reading while the sink writes. Otherwise each block of either child would stop the parent's stream for a round of
+ * the event loop. The chunks must stay valid. No write is in flight when the promise settles.
+ */
+export async function writeBehind(chunks: Chunks, sink: SnapshotSink): Promise<void> {
+  const writes: { readonly done: Promise<void>; readonly bytes: number }[] = [];
+  let last = Promise.resolve();
+  let bytes = 0;
+  try {
+    for await (const chunk of chunks) {
+      last = last.then(() => sink.write(chunk));
+      // A failure rejects all later writes too, and is thrown where one of them is awaited.
+      last.catch(() => {});
+      writes.push({ done: last, bytes: chunk.length });
+      bytes += chunk.length;
+      while (bytes > UNWRITTEN_BYTES_MAX) {
+        const oldest = defined(writes.shift(), "a write of the counted bytes");
+        await oldest.done;
+        bytes -= oldest.bytes;
+      }
+    }
+  } finally {
+    await last;
+  }
 }
 
 /** Gives each chunk to all readers, and takes the next one when all have asked for it. One failure ends all. */

@@ -278,3 +278,10 @@ test("every call reports a failed disk with a code", () =>
     await assert.rejects(textOf(store.load(old)), failed);
     await assert.rejects(textOf(store.readFile(old)), failed);
   }));
+
+test("a snapshot that takes several large reads is loaded whole", () =>
+  onReal(async ({ store }) => {
+    const payload = Buffer.alloc(2_500_000, "a pattern of odd length");
+    const meta = await store.create(header(1), (sink) => sink.write(payload), NEVER);
+    assert.equal(Buffer.compare(await collected(store.load(meta)), payload), 0);
+  }));

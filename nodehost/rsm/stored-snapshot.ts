@@ -22,6 +22,8 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
+/** Each read waits for a round of the event loop, so with small reads a busy host could not fill its time slices. */
+const LOAD_BYTES = 1024 * 1024;
 
 export interface StoredPlace {
   readonly files: Files;
@@ -69,7 +71,10 @@ export class StoredSnapshot {
   /** Reads the payload and checks every block. Calls `onSessions` before the first block. */
   async *load(onSessions: (sessions: Uint8Array) => void): AsyncGenerator<Uint8Array> {
     const parser = this.#parser({ onHeader: () => {}, onSessions });
-    for await (const chunk of this.#chunks()) yield* parser.feed(chunk);
+    const step = LIMITS.snapshotChunkBytes;
+    for await (const chunk of this.#chunks(this.#place.meta.sizeBytes > LOAD_BYTES ? LOAD_BYTES : step)) {
+      for (let at = 0; at < chunk.length; at += step) yield* parser.feed(chunk.subarray(at, at + step));
+    }
     parser.end();
   }
 
@@ -149,9 +154,9 @@ export class StoredSnapshot {
     return new SnapshotParser({ crc32, file, code: CODE, onHeader, onSessions: on.onSessions });
   }
 
-  async *#chunks(): AsyncGenerator<Uint8Array> {
+  async *#chunks(chunkBytes: number = LIMITS.snapshotChunkBytes): AsyncGenerator<Uint8Array> {
     try {
-      yield* readChunks(this.#place.files, this.#file, LIMITS.snapshotChunkBytes);
+      yield* readChunks(this.#place.files, this.#file, chunkBytes);
     } catch (error) {
       throw this.#explained(error, this.#file);
     }

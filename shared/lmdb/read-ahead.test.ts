@@ -91,3 +91,20 @@ test("the loader of large values finds exactly the bytes of each, and survives d
   });
   fc.assert(damage, { numRuns: 30 });
 });
+
+test("nothing is read until it is needed, even if that is in the middle of the scan", async (t) => {
+  const file = await fileOf(100, () => 900);
+  const handle = await open(file);
+  await handle.close();
+  const { mock } = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, "read");
+  let isNeeded = false;
+  const scan: Parameters<typeof withReadAhead>[1] = async (pass) => {
+    await pass(10);
+    assert.equal(mock.callCount(), 0);
+    isNeeded = true;
+    await pass(20);
+    const reads = await Promise.all(mock.calls.map(({ result }) => result));
+    assert.ok(reads.reduce((sum, read) => sum + (read?.bytesRead ?? 0), 0) >= 80 * 900);
+  };
+  await withReadAhead(file, scan, () => isNeeded);
+});

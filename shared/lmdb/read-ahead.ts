@@ -57,16 +57,25 @@ class ReadAhead {
 /**
  * Runs a scan of all records from the first. It awaits `pass` before each further step, with the number of records that
  * it has read. A simulated disk has no `file`.
+ *
+ * Each read waits for a round of the event loop, which on a busy host takes longer than scanning cached pages. So nothing
+ * is read until `isNeeded` first returns true. The scan then waits while this catches up from the first record.
  */
 export async function withReadAhead(
   file: string | undefined,
   scan: (pass: (records: number) => Promise<void> | undefined) => Promise<void>,
+  isNeeded: () => boolean = () => true,
 ): Promise<void> {
   if (file === undefined) return await scan(() => undefined);
   const ahead = new ReadAhead(file);
+  let hasBegun = false;
+  const pass = (records: number): Promise<void> | undefined => {
+    hasBegun ||= isNeeded();
+    return hasBegun ? ahead.pass(records) : undefined;
+  };
   try {
-    await ahead.pass(0);
-    await scan((records) => ahead.pass(records));
+    await pass(0);
+    await scan(pass);
   } finally {
     await ahead.close();
   }

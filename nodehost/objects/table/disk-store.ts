@@ -34,6 +34,8 @@ const SUMMARY = nameOf(0, "", "");
 const CHECKED_RECORDS = 2_000;
 /** Free pages that only deletions may use, in bytes and as a share of the file. A commit copies each page it changes. */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
+/** A larger store is read ahead even while it seems cached, because catching up later would stall its scan for too long. */
+const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
 export interface Summary {
   readonly version: number;
@@ -128,7 +130,7 @@ export class DiskStore {
 
   /** Reads ahead of `read`, which iterates the views of the tables in their order. */
   scan(read: Parameters<Records["scan"]>[0]): Promise<void> {
-    return this.#records.scan(read);
+    return this.#records.scan(read, () => this.#committedBytes > LATE_READ_AHEAD_BYTES_MAX || this.isCold);
   }
 
   /** Returns the next table. They must be asked for in the same order after each `open` and `clear`. */
@@ -215,7 +217,7 @@ export class DiskStore {
     if (!isComplete) return await this.clear();
     this.#stored = tables;
     if (!isUnclean) return;
-    await this.scan(async (pass) => {
+    await this.#records.scan(async (pass) => {
       for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals, pass);
     });
   }

@@ -25,6 +25,8 @@ const SHORT_BYTES = 64;
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
+/** Appending costs a promise per record. For smaller records it would save less than 7 % of each page. */
+const APPENDED_BYTES_MIN = 256;
 
 export interface StoredRecord {
   readonly name: Buffer;
@@ -152,17 +154,19 @@ export class Records {
     if (key !== name) name.copy(value, value.writeUInt32LE(name.length, HEAD_BYTES));
     value.set(record.body, start);
     value.writeUInt32LE(checksumOf(key, value), 0);
-    const append = this.#highest !== undefined && key.compare(this.#highest) > 0;
-    if (append) this.#highest = key;
-    // `put` takes the options of `putSync`, although its type does not say so.
-    void (append
-      ? Reflect.apply(this.#lmdb.db.put, this.#lmdb.db, [key, value, APPEND])
-      : this.#lmdb.db.put(key, value));
+    const isHighest = this.#highest !== undefined && key.compare(this.#highest) > 0;
+    if (isHighest) this.#highest = key;
+    const { db } = this.#lmdb;
+    if (isHighest && key.length + value.length >= APPENDED_BYTES_MIN) {
+      // `put` takes the options of `putSync`, although its type does not say so. It then returns a promise of its own,
+      // which a failed commit rejects. The batch reports that failure.
+      Promise.resolve(Reflect.apply(db.put, db, [key, value, APPEND])).catch(() => {});
+    } else void db.put(key, value);
   }
 
   /**
-   * LMDB has no key above `highest`, so rising keys are appended. That needs no search and fills each page, where
-   * inserting would leave it half empty. Undefined ends it.
+   * LMDB has no key above `highest`, so rising keys can be appended. That fills each page, where inserting leaves space
+   * for one more record. Undefined ends it.
    */
   appendAfter(highest: Buffer | undefined): void {
     this.#highest = highest;
@@ -209,9 +213,9 @@ export class Records {
   }
 
   /** Reads ahead of `read`, which calls `all` for the tables in their order, and awaits `pass` between its steps. */
-  scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
+  scan(read: (pass: () => Promise<void> | undefined) => Promise<void>, isNeeded?: () => boolean): Promise<void> {
     const before = this.#scanned;
-    return withReadAhead(this.#lmdb.mappedFile, (pass) => read(() => pass(this.#scanned - before)));
+    return withReadAhead(this.#lmdb.mappedFile, (pass) => read(() => pass(this.#scanned - before)), isNeeded);
   }
 
   async close(): Promise<void> {
