@@ -4,7 +4,7 @@ import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { warnProcess } from "../../objects/call-warnings.js";
-import { checkState, TIME_MAX_MS } from "../../objects/define.js";
+import { TIME_MAX_MS } from "../../objects/define.js";
 import type { ImportMode, PageResult } from "../../objects/imports.js";
 import {
   type EncodedRecord,
@@ -18,7 +18,7 @@ import {
 } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";
 import { checkRevision, isConditional } from "../../objects/revision.js";
-import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import { checkTree, EXACT, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
 import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
@@ -568,7 +568,9 @@ class Pass {
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = nameOf(given);
-  const state = encodeValue(checkState(value, `the state of ${what}`), "state");
+  const stateName = `the state of ${what}`;
+  const exact = encodeWith(checkTree(value, stateName), stateName, EXACT);
+  const state = isSurelyPortable(exact) ? exact : encodeValue(value, stateName);
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -581,8 +583,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   }
   // Not even null counts as missing: jq makes it from an export without revisions, and `replace` would then overwrite.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
-  const exact = encodeWith(value, "state", EXACT);
-  const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
+  const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkProvenance(
     given.wakeVersion,
     given.wakeSeed,
