@@ -202,3 +202,17 @@ test("a run ends with the leadership in which it began", async () => {
     (e) => isOpError(e) && e.code === "DL_ERR_SHARD_NOT_FOUND",
   );
 });
+
+test("damage is reported after any number of unchecked shards", async () => {
+  const r = rig(
+    1,
+    () => "same",
+    () => "damaged",
+  );
+  // The world does not run any more, so these shards get no replicas.
+  for (let i = 0; i < 1_010; i++) r.world.createShard();
+  r.scrubber.begin([...r.world.state.shards.values()].map(({ shardId }) => shardId).reverse(), "test");
+  await r.scrubber.ended();
+  const verdicts = r.scrubber.progress.findings.map(({ verdict }) => verdict);
+  assert.equal(verdicts.indexOf("damaged"), 1_000);
+});

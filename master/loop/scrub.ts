@@ -77,6 +77,7 @@ const ASK_AGAIN_MS = 10;
 const ASK_AGAIN_MAX_MS = 2_000;
 /** A replica that finds damage is removed within seconds, and must be asked before that. */
 const ASK_READER_MAX_MS = 250;
+/** Applies to failures and to unchecked shards separately, so that many unchecked shards cannot hide a failure. */
 const FINDINGS_MAX = 1_000;
 
 const NEVER: ScrubProgress = {
@@ -192,11 +193,13 @@ export class Scrubber {
     const { checked, equal, findings } = this.#progress;
     const ofHashes = kind === "equal" ? [] : [{ verdict: kind, text, index, replicaIds }];
     const found = [...ofData, ...ofHashes].map((finding) => ({ shardId, ...finding }));
+    const fits = ({ verdict }: ScrubFinding): boolean =>
+      findings.filter((other) => (other.verdict === "unchecked") === (verdict === "unchecked")).length < FINDINGS_MAX;
     this.#progress = {
       ...this.#progress,
       checked: checked + 1,
       equal: equal + (found.length === 0 ? 1 : 0),
-      findings: findings.length < FINDINGS_MAX ? [...findings, ...found] : findings,
+      findings: [...findings, ...found.filter(fits)],
     };
   }
 
