@@ -19,7 +19,15 @@ export const loadPage = {
     const shown = hosts.map(({ hostId, curves }) => ({ hostId, curves: without(unused, curves) }));
     return [
       h("h1", {}, "Load"),
-      h("p", {}, h("a", { href: "#/shards?sort=writes" }, "Hot shards"), " · ", largest()),
+      h(
+        "p",
+        {},
+        h("a", { href: "#/shards?sort=writes" }, "Shards with most writes"),
+        " · ",
+        h("a", { href: "#/shards?sort=reads" }, "Shards with most reads"),
+        " · ",
+        largest(),
+      ),
       h(
         "div",
         { class: "panels" },
