@@ -27,8 +27,8 @@ export class Health {
     this.#ofReplicas(replicas);
     this.#ofLog();
     this.#ofTransport();
-    const hotShards = this.#ofOverload();
-    return metrics.render() + hotShards + (shardMetrics ? perReplica(replicas) : "");
+    this.#ofOverload();
+    return metrics.render() + (shardMetrics ? perReplica(replicas) : "");
   }
 
   #ofReplicas(replicas: readonly Replica[]): void {
@@ -76,8 +76,7 @@ export class Health {
     this.#set("drumline_log_memory_bytes", "Entries in memory, not yet both applied and durable", memory);
   }
 
-  /** Returns the series of the hot shards as text, because a registered gauge would stay after its shard has cooled. */
-  #ofOverload(): string {
+  #ofOverload(): void {
     const { meter } = this.#parts.engine.slicer.calls;
     const overload = meter.overload();
     this.#set(
@@ -92,9 +91,13 @@ export class Health {
       "Calls that clients rejected while waiting for this host",
       client,
     );
-    const name = "drumline_overload_hot_shard";
-    const series = (overload?.shardIds ?? []).map((shardId) => `${name}{shardid="${shardId}"} 1\n`);
-    return `# HELP ${name} 1 for up to five shards that overload this host\n# TYPE ${name} gauge\n${series.join("")}`;
+    // An ordinary gauge would keep the series of a shard that has cooled.
+    this.#parts.env.metrics.family?.({
+      name: "drumline_overload_hot_shard",
+      help: "1 for up to five shards that overload this host",
+      kind: "gauge",
+      samples: (overload?.shardIds ?? []).map((shardId) => ({ labels: { shardid: `${shardId}` }, value: 1 })),
+    });
   }
 
   #ofLog(): void {

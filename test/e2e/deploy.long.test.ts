@@ -19,7 +19,6 @@ const run = promisify(execFile);
 
 /** Metrics that are exported only after a certain event, with certificates, or by other processes. */
 const LATE = [
-  "drumline_overload_hot_shard",
   "drumline_archive_mark_age_seconds",
   "drumline_directory_refused",
   "drumline_certificate_expiry_timestamp_seconds",
@@ -73,7 +72,8 @@ test("master and host with the users of deploy/nats; metrics", { skip: skipWitho
   const exported = `${await textAt(master.httpAddress, "/metrics")}\n${await textAt(host.httpAddress, "/metrics")}`;
   const names = new Set([...exported.matchAll(/^([a-z][a-z0-9_]*)/gm)].map(([name]) => name));
   // A metric of objects has no series until a keyspace exists; object-errors.long.test.ts checks their values.
-  for (const [, name = "", kind] of exported.matchAll(/^# TYPE (drumline_object\w+) (\w+)$/gm)) {
+  // The same holds for the hot shards until a host is overloaded.
+  for (const [, name = "", kind] of exported.matchAll(/^# TYPE (drumline_(?:object|overload)\w+) (\w+)$/gm)) {
     names.add(kind === "histogram" ? `${name}_bucket` : name);
   }
   const missing = [...metricsAskedFor()].filter((name) => !names.has(name) && !LATE.includes(name));
