@@ -6,6 +6,7 @@
  * answer at that time. `confirmed` never includes a call that may be sent again.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
+import { Backlog } from "./backlog.js";
 import type { Link } from "./link.js";
 import { type Answer, type CallRequest, type Failure, type Invocation, LATE_MS } from "./protocol.js";
 import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
@@ -13,10 +14,15 @@ import { encode } from "./values.js";
 
 /** More than one correction is needed only if a clock steps again during the call. */
 const CORRECTIONS_MAX = 3;
+/** This share of the server's `openCalls` is reserved for objects without an open call, so hot objects cannot block them. */
+const RESERVED_SHARE = 1 / 8;
+const OVERLOADED = "more calls wait for this object than it can answer within their timeout";
 
 interface Call {
   readonly id: number;
   readonly invocation: Invocation;
+  readonly backlog: Backlog<Call>;
+  readonly timeoutMs: number;
   readonly endMs: number;
   readonly settle: (result: Answer | OpError) => void;
   latestMs: number | undefined;
@@ -34,7 +40,9 @@ export class Calls {
   /** Calls to send on this connection. */
   #waiting = new Set<Call>();
   /** The calls that the server counts as open, also those that the page has given up. */
-  readonly #sent = new Set<number>();
+  readonly #sent = new Map<number, Backlog<Call>>();
+  /** By object. A backlog exists while it has calls in `#open` or `#sent`. */
+  readonly #backlogs = new Map<string, Backlog<Call>>();
 
   constructor(link: Link) {
     this.#link = link;
@@ -42,6 +50,15 @@ export class Calls {
 
   call(id: number, invocation: Invocation, timeoutMs: number, signal: AbortSignal | undefined): Promise<Answer> {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
+    const object = `${invocation.type} ${invocation.key}`;
+    const backlog = this.#backlogs.get(object) ?? new Backlog<Call>(object);
+    if (backlog.rejectsNew(timeoutMs, performance.now())) {
+      // A caller that retries immediately must not keep the replies from being read.
+      return new Promise((_resolve, reject) =>
+        setTimeout(() => reject(new OpError("DL_ERR_SYSTEM_BUSY", OVERLOADED)), 0),
+      );
+    }
+    this.#backlogs.set(object, backlog);
     return new Promise((resolve, reject) => {
       const abort = (): void => fail(call, call.attempts > 0 ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED");
       const timer = setTimeout(() => {
@@ -53,13 +70,26 @@ export class Calls {
         signal?.removeEventListener("abort", abort);
         this.#open.delete(id);
         this.#waiting.delete(call);
+        backlog.calls.delete(call);
+        this.#forgetIfIdle(backlog);
         if (result instanceof OpError) reject(result);
         else resolve(result);
       };
       const endMs = performance.now() + timeoutMs;
-      const call: Call = { id, invocation, endMs, settle, latestMs: undefined, attempts: 0, corrections: 0 };
+      const call: Call = {
+        id,
+        invocation,
+        backlog,
+        timeoutMs,
+        endMs,
+        settle,
+        latestMs: undefined,
+        attempts: 0,
+        corrections: 0,
+      };
       signal?.addEventListener("abort", abort);
       this.#open.set(id, call);
+      backlog.calls.add(call);
       this.#waiting.add(call);
       this.#link.flush();
     });
@@ -68,9 +98,12 @@ export class Calls {
   /** The next request, if the server has room for another call. */
   next(): Uint8Array | undefined {
     const { welcome, timeMs } = this.#link;
-    for (const call of this.#waiting) {
-      if (this.#sent.size >= (welcome?.openCalls ?? 0)) break;
+    for (let call = this.#nextWaiting(); call !== undefined; call = this.#nextWaiting()) {
       this.#waiting.delete(call);
+      if (call.attempts === 0 && call.backlog.rejectsLate(call, performance.now())) {
+        fail(call, "DL_ERR_SYSTEM_BUSY", OVERLOADED);
+        continue;
+      }
       call.latestMs ??= latestOf(call, timeMs);
       const { id, invocation, latestMs } = call;
       const [first = id] = this.#open.keys();
@@ -84,7 +117,8 @@ export class Calls {
       const sizeError = sizeErrorOf(bytes, welcome);
       if (sizeError === undefined) {
         call.attempts += 1;
-        this.#sent.add(id);
+        call.backlog.sent += 1;
+        this.#sent.set(id, call.backlog);
         return bytes;
       }
       fail(call, sizeError.code, `${invocation.name} has ${bytes.length} bytes, at most ${welcome?.messageBytes}`);
@@ -92,9 +126,25 @@ export class Calls {
     return undefined;
   }
 
+  #nextWaiting(): Call | undefined {
+    const max = this.#link.welcome?.openCalls ?? 0;
+    if (this.#sent.size < max * (1 - RESERVED_SHARE)) return firstOf(this.#waiting);
+    if (this.#sent.size >= max) return undefined;
+    for (const { sent, calls } of this.#backlogs.values()) if (sent === 0) return firstOf(calls);
+    return undefined;
+  }
+
+  #forgetIfIdle({ object, sent, calls }: Backlog<Call>): void {
+    if (sent === 0 && calls.size === 0) this.#backlogs.delete(object);
+  }
+
   /** Returns false if the reply is not for a call. */
   onReply(reply: Answer | Failure): boolean {
-    if (!this.#sent.delete(reply.id)) return false;
+    const backlog = this.#sent.get(reply.id);
+    if (backlog === undefined) return false;
+    this.#sent.delete(reply.id);
+    backlog.onReply(performance.now());
+    this.#forgetIfIdle(backlog);
     const call = this.#open.get(reply.id);
     if (call === undefined) return true;
     if (reply.kind === "answer") call.settle(reply);
@@ -117,6 +167,10 @@ export class Calls {
   /** Begins a new connection. */
   repeatAll(): void {
     this.#sent.clear();
+    for (const backlog of this.#backlogs.values()) {
+      backlog.sent = 0;
+      this.#forgetIfIdle(backlog);
+    }
     this.#waiting = new Set(this.#open.values());
   }
 
@@ -127,6 +181,10 @@ export class Calls {
 
 function fail(call: Call, code: ErrorCode, detail?: string): void {
   call.settle(new OpError(code, detail, { outcome: call.attempts > 0 ? "unknown" : "rejected" }));
+}
+
+function firstOf([first]: ReadonlySet<Call>): Call | undefined {
+  return first;
 }
 
 function leftOf({ endMs }: Call): number {

@@ -156,7 +156,7 @@ test("the client keeps the rate and the number of open calls, also of those that
   const first = page.object<Room>("room", "a", { signal: stop.signal }).say("given up");
   for (let i = 0; i < 30; i++)
     page
-      .object<Room>("room", "a")
+      .object<Room>("room", `a${i}`)
       .say("x")
       .catch(() => {});
   assert.equal(sent().length, 10);

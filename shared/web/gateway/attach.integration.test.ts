@@ -252,7 +252,7 @@ test("attach shares its server, serves the client, and leaves nothing behind", a
   assert.equal(await new RawPage(t, `ws://${address}/own`, "ann").ended, "4000 own");
 
   const script = await fetch(`http://${address}/objects/client.js`);
-  assert.ok(Number(script.headers.get("content-length")) < 11_500, "the compressed client has 11 kB, rounded");
+  assert.ok(Number(script.headers.get("content-length")) < 12_500, "the compressed client has 12 kB, rounded");
   const client = await import(`data:text/javascript,${encodeURIComponent(await script.text())}`);
   const page = client.connect(url, { WebSocket: socketsOf(() => "ann"), timeoutMs: 240_000 });
   t.after(() => page.close());

@@ -1,0 +1,74 @@
+/** A browser client's calls under overload, against a model of a web server that runs each object's calls in order. */
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { Calls } from "./calls.js";
+import type { Link } from "./link.js";
+import type { CallRequest } from "./protocol.js";
+import { decode } from "./values.js";
+
+const TIMEOUT_MS = 30_000;
+const NOTHING = new Uint8Array(0);
+
+/** In each step of `stepMs`, every object answers one call. */
+function open(t: TestContext, stepMs: number) {
+  let nowMs = 0;
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  t.mock.method(performance, "now", () => nowMs);
+  const queues = new Map<string, number[]>();
+  const made: { key: string; startMs: number; tookMs: number; result: string; hasRun: boolean }[] = [];
+  const flush = (): void => {
+    for (let bytes = calls.next(); bytes !== undefined; bytes = calls.next()) {
+      const { key, id } = decode(bytes) as CallRequest;
+      assert.ok(id > (queues.get(key)?.at(-1) ?? -1), "the calls to one object keep their order");
+      queues.set(key, [...(queues.get(key) ?? []), id]);
+    }
+    assert.ok([...queues.values()].flat().length <= 64);
+  };
+  const welcome = { openCalls: 64, messageBytes: 1_000, takesDates: true };
+  const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as Link);
+  const call = (key: string): void => {
+    const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };
+    const end = (result: string) => Object.assign(one, { result, tookMs: nowMs - one.startMs });
+    calls.call(made.push(one) - 1, { type: "room", key, name: "say", args: NOTHING }, TIMEOUT_MS, undefined).then(
+      () => end("ok"),
+      ({ code, outcome }) => end(`${code} ${outcome}`),
+    );
+  };
+  const run = async (forMs: number, keysPerStep: readonly string[] = []): Promise<void> => {
+    for (const endMs = nowMs + forMs; nowMs < endMs; await Promise.resolve()) {
+      for (const key of keysPerStep) call(key);
+      nowMs += stepMs;
+      t.mock.timers.tick(stepMs);
+      for (const id of [...queues.values()].flatMap((queue) => queue.shift() ?? [])) {
+        Object.assign(made[id] ?? {}, { hasRun: true });
+        calls.onReply({ kind: "answer", id, value: NOTHING, refusal: undefined });
+      }
+      flush();
+    }
+  };
+  return { made, call, run };
+}
+
+test("a burst to one object that needs nearly its whole timeout succeeds", async (t) => {
+  const { made, call, run } = open(t, 100);
+  for (let i = 0; i < 295; i++) call("hot");
+  await run(TIMEOUT_MS);
+  assert.deepEqual(new Set(made.map(({ result }) => result)), new Set(["ok"]));
+});
+
+for (const stepMs of [100, 400, 1_000]) {
+  test(`an overload of ${stepMs} ms calls is rejected early, and spares other objects`, async (t) => {
+    const { made, run } = open(t, stepMs);
+    await run(4 * TIMEOUT_MS, ["hot", "hot", "hot", "quiet"]);
+    await run(TIMEOUT_MS);
+    for (const { result, tookMs } of made.filter(({ key }) => key === "quiet"))
+      assert.deepEqual([result, tookMs], ["ok", stepMs]);
+    const hot = made.filter(({ key }) => key === "hot");
+    assert.ok(hot.filter(({ result }) => result === "ok").length >= (0.9 * hot.length) / 3, "goodput");
+    for (const { result, hasRun } of hot) assert.equal(hasRun, result === "ok", result);
+    for (const { result, tookMs } of hot.filter(({ startMs }) => startMs > TIMEOUT_MS)) {
+      assert.match(result, /^ok$|^DL_ERR_SYSTEM_BUSY rejected$/);
+      assert.ok(tookMs <= 0.15 * TIMEOUT_MS, `${result} after ${tookMs} ms`);
+    }
+  });
+}
