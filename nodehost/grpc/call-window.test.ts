@@ -49,5 +49,6 @@ test("the window holds 400 ms of expensive calls, and grows again step by step w
     window.look(nowMs);
     return window.calls;
   };
-  assert.deepEqual([0, 5, 5, 0, 0, 0, 0].map(measure), [1_024, 80, 80, 160, 320, 640, 1_024]);
+  assert.deepEqual([0, 5, 5, 5, 0].map(measure), new Array(5).fill(1_024), "a few measurements can be chance");
+  assert.deepEqual([5, 5, 5, 5, 0, 0, 0, 0].map(measure), [1_024, 1_024, 1_024, 80, 160, 320, 640, 1_024]);
 });

@@ -19,6 +19,8 @@ const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
 /** Application code that takes less than this share of the time is not what limits the host. */
 const BUSY_SHARE = 0.25;
+/** Calls are often answered a measurement after they ran, so the minimum falls only if this many measurements agree. */
+const EXPENSIVE_MEASUREMENTS = 4;
 const CALLS_MAX = 65_536;
 /** Duration of a measurement, in milliseconds. */
 const LOOK_MS = 125;
@@ -35,6 +37,8 @@ export class CallWindow {
   readonly #meter: { readonly applicationMs: number };
   /** The reading of the meter when the measurement began. */
   #applicationMs = 0;
+  /** The number of calls that took `WORK_MS` in each of the last measurements. */
+  #affordable: readonly number[] = [CALLS_MIN];
 
   constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
     this.#meter = meter;
@@ -81,6 +85,8 @@ export class CallWindow {
     const workMs = this.#meter.applicationMs - this.#applicationMs;
     const affordable = workMs < BUSY_SHARE * passedMs ? CALLS_MIN : (WORK_MS * this.#answered) / workMs;
     const reachable = this.#calls * 2 ** (passedMs / LOOK_MS);
-    return Math.max(EXPENSIVE_CALLS_MIN, Math.min(affordable, reachable, CALLS_MIN));
+    this.#affordable = [...this.#affordable, affordable].slice(-EXPENSIVE_MEASUREMENTS);
+    const kept = Math.min(this.#calls, Math.max(...this.#affordable));
+    return Math.min(CALLS_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));
   }
 }

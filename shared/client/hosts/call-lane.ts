@@ -27,6 +27,11 @@ export interface QueuedCall {
   readonly timeoutMs: number;
   /** Only its timeout limits how many such calls wait: after a rejection for their number, they would wait for a retry. */
   readonly isRepeatable?: boolean;
+  /**
+   * The call was accepted before, so only its timeout ends its wait. The retries of a burst arrive late and with little
+   * time left, and would otherwise look like a lasting overload.
+   */
+  readonly isRetry?: boolean;
   /** The call is sent as a separate gRPC call, so its bytes count for its shard but not for the stream. */
   readonly isSeparate?: boolean;
   readonly shardId: ShardId;

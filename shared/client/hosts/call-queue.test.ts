@@ -141,13 +141,17 @@ test("a shard that holds half of a large window leaves room in a smaller one", (
 function steadyHost() {
   const { queue, sent, rejected } = open(8);
   let nowMs = 0;
-  const offer = (perMs: number, forMs: number, { timeoutMs = 1_000, isStalled = false } = {}): number => {
+  const offer = (
+    perMs: number,
+    forMs: number,
+    { timeoutMs = 1_000, isStalled = false, isRetry = false } = {},
+  ): number => {
     for (const endMs = nowMs + forMs; nowMs < endMs; ) {
       const served = isStalled ? undefined : sent.shift();
       if (served !== undefined) queue.answered(served);
       queue.advance(++nowMs);
       for (let i = 0; i < perMs; i++) {
-        queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs: nowMs, timeoutMs, isSettled: false, name: "" });
+        queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs: nowMs, timeoutMs, isRetry, isSettled: false, name: "" });
       }
     }
     return rejected.splice(0).length;
@@ -170,6 +174,12 @@ test("behind a long queue a call is rejected only if it cannot be answered in ti
   const { offer } = steadyHost();
   assert.equal(offer(700, 1) + offer(0, 600) + offer(600, 1), 0);
   assert.ok(offer(1_000, 1) > 900);
+});
+
+test("the retries of a burst that began slowly are not taken for an overload", () => {
+  const { offer } = steadyHost();
+  assert.equal(offer(300, 1) + offer(0, 400, { isStalled: true }) + offer(0, 50), 0);
+  assert.equal(offer(10, 1, { timeoutMs: 550, isRetry: true }) + offer(0, 550), 0);
 });
 
 test("a stalled queue is not taken for an overload", () => {

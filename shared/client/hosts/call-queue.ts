@@ -63,7 +63,8 @@ export class CallQueue<Call extends QueuedCall> {
   add(call: Call): void {
     const shard = this.#shardOf(call.shardId);
     if (this.#waiting === 0 && this.#fits(call) && this.#maySend(shard)) this.#start(shard, call);
-    else if (this.sheds(call.shardId, call.timeoutMs, call.isRepeatable, call.key)) this.#reject(call);
+    else if (call.isRetry !== true && this.sheds(call.shardId, call.timeoutMs, call.isRepeatable, call.key))
+      this.#reject(call);
     else this.#enqueue(shard, call);
   }
 

@@ -28,6 +28,8 @@ export interface CallLimit {
 export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilMs"> {
   /** The time that the call had left when the current attempt began. */
   readonly remainingMs: number;
+  /** See `QueuedCall.isRetry`. */
+  readonly isRetry?: boolean;
   /** The current attempt stays on a host that it may have blocked. */
   onHeld(): void;
   /** The current attempt was sent, and is given up without an answer. */
@@ -105,6 +107,10 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   get isRepeatable(): boolean {
     return this.parent !== undefined;
+  }
+
+  get isRetry(): boolean {
+    return this.parent?.isRetry === true;
   }
 
   get isSeparate(): boolean {

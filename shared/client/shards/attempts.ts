@@ -141,6 +141,10 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     return this;
   }
 
+  get isRetry(): boolean {
+    return this.#last !== undefined && this.#overload === undefined;
+  }
+
   get holdUntilMs(): number {
     const { method } = this.#attempt;
     // A host that only forwards the call runs no application code for it.
