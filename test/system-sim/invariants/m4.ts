@@ -33,9 +33,10 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
     const alone = { ...now, voters: new Map([[successor.replicaId, successor.hostId]]), witnesses: new Map() };
     return ledger.liveOf(shardId, alone, blindMs) === 1;
   };
-  /** True if the member is behind a thin line, on which its answers to the leader have been queued for long. */
+  /** True if a slow link or a very slow disk has held back all answers of the member to its leader for long. */
   const isChoked = (shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean => {
-    const leader = system.copyFactors.has(system.numberOf(hostId)) ? ledger.leaderOf(shardId) : undefined;
+    const number = system.numberOf(hostId);
+    const leader = system.copyFactors.has(number) || system.slowRtts.has(number) ? ledger.leaderOf(shardId) : undefined;
     if (leader === undefined) return false;
     const { progress } = system.cluster.host(leader).getShardInfo(shardId, { skipStateHash: true });
     return progress.some((member) => member.replicaId === replicaId && member.silentMs > system.timing.suspectMs);
