@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
+import { UNCHANGED } from "../../shared/types/watched-value.js";
 import { SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../apps/index.js";
 import type { App, NodeHost, Result, SmEntry } from "../index.js";
@@ -177,17 +178,26 @@ test("machines of all kinds can be watched, also while they answer late", async 
   }
 });
 
-/** Counts the queries of ten watches of 2 ms and of one cheap watch, during 100 writes in 5 s. */
-async function countQueries({ isBusy = false, changes = true }): Promise<{ costly: number; cheap: number }> {
+/** Counts the queries of one cheap watch, and of 2 ms watches that need 40 % of the thread, during 100 writes in 5 s. */
+async function countQueries({
+  isBusy = false,
+  changes = true,
+  writesPerChange = 1,
+}): Promise<{ costly: number; cheap: number }> {
   const sim = await SimCluster.open({ hosts: 1 });
   const asked = { costly: 0, cheap: 0 };
-  const lookup = (query: unknown): number => {
-    if (query === "costly") sim.machine(0).block(2);
-    const count = ++asked[query === "costly" ? "costly" : "cheap"];
+  let writes = 0;
+  const seen = new Map<unknown, number>();
+  const lookup = (query: unknown): unknown => {
+    const version = Math.floor(writes / writesPerChange);
+    if (seen.get(query) === version) return UNCHANGED;
+    seen.set(query, version);
+    if (query !== "cheap") sim.machine(0).block(2);
+    const count = ++asked[query === "cheap" ? "cheap" : "costly"];
     return changes ? count : 0;
   };
   const snapshots = { async saveSnapshot() {}, async recoverFromSnapshot() {} };
-  const create = () => ({ update: () => ({ value: 1 }), lookup, close() {}, ...snapshots });
+  const create = () => ({ update: () => ({ value: ++writes }), lookup, close() {}, ...snapshots });
   await sim.startKv(1, {}, SHARD, { name: "costs", kind: "memory", create });
   const host = sim.host(await sim.leader());
   const stops: AbortController[] = [];
@@ -196,7 +206,7 @@ async function countQueries({ isBusy = false, changes = true }): Promise<{ costl
     stops.push(stop);
     for await (const _ of host.watch(SHARD, query, { signal: stop.signal }));
   };
-  const readers = ["cheap", ...Array.from({ length: 10 }, () => "costly")].map(read);
+  const readers = ["cheap", ...Array.from({ length: 10 * writesPerChange }, (_, i) => `costly ${i}`)].map(read);
   await sim.world.run(2_000);
   asked.costly = 0;
   const otherWork = isBusy ? host.options.env?.timers.every(0, () => sim.machine(0).block(2)) : undefined;
@@ -220,6 +230,11 @@ test("on a busy host, costly watches get the share of background work, and a che
   const { costly, cheap } = await countQueries({ isBusy: true });
   assert.ok(costly >= 250 && costly <= 700, `${costly} queries of 2 ms in 5 s`);
   assert.ok(cheap >= 90, `${cheap} cheap queries after 100 writes`);
+});
+
+test("on a busy host, costly watches keep up if most writes do not concern them", async () => {
+  const { costly } = await countQueries({ isBusy: true, writesPerChange: 10 });
+  assert.ok(costly >= 900, `${costly} of 1,000 changes were seen`);
 });
 
 test("costly watches whose answers do not change are asked less often", async () => {

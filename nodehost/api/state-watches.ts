@@ -225,7 +225,9 @@ export class StateWatches {
 
   #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: LookUp): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
-    const queue = reader.costMs <= COSTLY_MS ? this.#watched.get(replica)?.queue : undefined;
+    // Most changes of a shard concern other objects. Those checks cost nothing, and must not wait behind costly queries.
+    const wasCheap = reader.costMs <= COSTLY_MS || reader.result === "skipped";
+    const queue = wasCheap ? this.#watched.get(replica)?.queue : undefined;
     return queue === undefined ? lookUp(() => this.#askInBackground(ask)) : queue.call(ask, undefined, lookUp);
   }
 
