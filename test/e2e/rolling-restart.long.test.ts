@@ -1,6 +1,6 @@
 /**
  * Rolling restarts on real processes. The first rollout upgrades from the previous release under light load. The second
- * restarts the present build while commands keep the hosts busy half of the time.
+ * restarts the present build at half of its measured capacity.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -13,6 +13,7 @@ import { defineObject } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
 import { errorText } from "../../shared/errors.js";
+import { callFor, throughput } from "../bench/workload/calls.js";
 import { missing } from "../chaos/needs.js";
 import { exportUrl } from "../compat/build.js";
 import { oldBuild, PREVIOUS } from "../compat/old-build.js";
@@ -27,7 +28,9 @@ const OPTIONS = {
 const WAIT_MS = 120_000;
 const COMMAND_MS = 10;
 const SHARDS_PER_HOST = 4;
-const KEYS = 240;
+const KEYS = 1_000;
+const WARM_UP_CALLS = 240;
+const CAPACITY = { callersPerHost: 50, warmUpMs: 3_000, measureMs: 5_000 };
 /** A process that listens here can connect to its peers, but they do not find it at its own address. */
 const WRONG_ADDRESS = "127.0.0.9";
 /** A master and its NATS server use five ports, and the host's three follow. */
@@ -142,24 +145,41 @@ async function untilProbesSay({ name, address, probePorts }: Pod, answer = /^ok\
 interface Rollout {
   readonly pods: readonly Pod[];
   readonly hosts: number;
-  /** The fraction of the hosts' time that commands take. */
-  readonly utilization: number;
+  readonly perSecond: number;
   /** Runs when a pod is ready, where Kubernetes waits for `minReadySeconds`. */
   readonly settle?: () => Promise<void>;
 }
 
 async function rollTwice(t: TestContext, deployment: Deployment, pods: readonly Pod[], hosts: number): Promise<void> {
   // The previous release may pile all leaders on one host, so one host must be able to carry this load.
-  await rollUnderLoad(t, deployment, { pods, hosts, utilization: 0.1 });
+  await rollUnderLoad(t, deployment, { pods, hosts, perSecond: (0.1 * hosts * 1_000) / COMMAND_MS });
   const settle = (): Promise<void> => deployment.untilBalanced();
   await settle();
-  await rollUnderLoad(t, deployment, { pods, hosts, utilization: 0.5, settle });
+  const capacity = await measureCapacity(deployment, hosts);
+  t.diagnostic(`capacity: ${Math.round(capacity)} calls per second`);
+  await rollUnderLoad(t, deployment, { pods, hosts, perSecond: capacity / 2, settle });
+}
+
+function connectTo({ port }: Deployment, hosts: number) {
+  return connect(machines(hosts).map((address) => `${address}:${port + HOST_OFFSET + 1}`));
+}
+
+/** Replication also takes time on each host's event loop, so the capacity depends on the machine and not only on `COMMAND_MS`. */
+async function measureCapacity(deployment: Deployment, hosts: number): Promise<number> {
+  const client = await connectTo(deployment, hosts);
+  const call = (at: number) => client.object(Counter, `capacity-${at % KEYS}`).add();
+  try {
+    await callFor(hosts * CAPACITY.callersPerHost, CAPACITY.warmUpMs, call);
+    return throughput(await callFor(hosts * CAPACITY.callersPerHost, CAPACITY.measureMs, call));
+  } finally {
+    client.close();
+  }
 }
 
 async function rollUnderLoad(t: TestContext, deployment: Deployment, rollout: Rollout): Promise<void> {
-  const { pods, hosts, utilization, settle } = rollout;
-  const client = await connect(machines(hosts).map((address) => `${address}:${deployment.port + HOST_OFFSET + 1}`));
-  const counter = (at: number) => client.object(Counter, `${utilization}-${at % KEYS}`);
+  const { pods, hosts, perSecond, settle } = rollout;
+  const client = await connectTo(deployment, hosts);
+  const counter = (at: number) => client.object(Counter, `${perSecond}-${at % KEYS}`);
   const calls: Promise<unknown>[] = [];
   const failures: string[] = [];
   const startMs = performance.now();
@@ -172,12 +192,12 @@ async function rollUnderLoad(t: TestContext, deployment: Deployment, rollout: Ro
     longestMs = Math.max(longestMs, performance.now() - sentMs);
   };
   const load = setInterval(() => {
-    const due = ((performance.now() - startMs) * hosts * utilization) / COMMAND_MS;
+    const due = ((performance.now() - startMs) * perSecond) / 1_000;
     while (calls.length < due) calls.push(call(calls.length));
   }, COMMAND_MS);
   try {
-    // The rollout meets a steady load: the client is connected, and every object exists.
-    await poll("a call for each object", async () => calls.length >= KEYS);
+    // The rollout meets a steady load from a client that is connected to every host.
+    await poll("the first calls", async () => calls.length >= WARM_UP_CALLS);
     await Promise.all(calls);
     for (const pod of pods) {
       await deployment.stop(pod);

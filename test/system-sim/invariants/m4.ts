@@ -35,8 +35,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   };
   /** True if a slow link or a very slow disk has held back all answers of the member to its leader for long. */
   const isChoked = (shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean => {
-    const number = system.numberOf(hostId);
-    const leader = system.copyFactors.has(number) || system.slowRtts.has(number) ? ledger.leaderOf(shardId) : undefined;
+    const leader = isSlow(system, system.numberOf(hostId)) ? ledger.leaderOf(shardId) : undefined;
     if (leader === undefined) return false;
     const { progress } = system.cluster.host(leader).getShardInfo(shardId, { skipStateHash: true });
     return progress.some((member) => member.replicaId === replicaId && member.silentMs > system.timing.suspectMs);
@@ -104,4 +103,8 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
       }
     },
   };
+}
+
+function isSlow({ copyFactors, slowRtts }: Sight["system"], number: number): boolean {
+  return copyFactors.has(number) || slowRtts.has(number);
 }
