@@ -220,3 +220,14 @@ test("the calls of a hot object keep their order, and take turns with the rest o
   assert.deepEqual(names(), ["0", "a", "1", "b", "2", "c", ...hot.slice(3)]);
   assert.equal(queue.waiting, 0);
 });
+
+test("other objects do not wait until a hot object has shrunk to a smaller window", () => {
+  const { queue, sent, names } = open(100);
+  const add = (key: string) =>
+    queue.add({ shardId: 1, key, name: key, bytes: 1, weight: 1, askedMs: 0, timeoutMs: 1_000, isSettled: false });
+  for (const key of [...new Array(100).fill("hot"), "a", "b", "c"]) add(key);
+  queue.grant(10, 1_000, 0);
+  for (const call of sent.splice(0).slice(0, 4)) queue.answered(call);
+  queue.advance(0);
+  assert.deepEqual([names(), queue.open], [["a", "b"], 5]);
+});

@@ -26,6 +26,8 @@ interface Shard<Call extends QueuedCall> {
   readonly main: CallLane<Call>;
   hot: CallLane<Call> | undefined;
   isHotNext: boolean;
+  /** The slots that were freed while the shard exceeded its share, less twice those that `#mayPass` has reused. */
+  freedExcess: number;
   /** When the host last served a call of this shard. */
   servedMs: number;
 }
@@ -102,9 +104,8 @@ export class CallQueue<Call extends QueuedCall> {
       shard.servedMs = this.#nowMs;
       this.#servedMs = this.#nowMs;
     }
-    this.#open -= this.#countedOf(shard);
-    shard.open -= call.weight;
-    this.#open += this.#countedOf(shard);
+    this.#addOpen(shard, -call.weight);
+    shard.freedExcess = this.#freeSlotsOf(shard) > 0 ? 0 : shard.freedExcess + call.weight;
     shard.openBytes -= call.bytes;
     this.#openBytes -= streamBytesOf(call);
     this.#forgetIfIdle(shard);
@@ -130,7 +131,7 @@ export class CallQueue<Call extends QueuedCall> {
       const lane = this.#nextLaneOf(shard);
       const call = lane.first;
       if (call !== undefined && this.#isWindowFull) return;
-      const isReady = call !== undefined && this.#maySend(shard);
+      const isReady = call !== undefined && (this.#maySend(shard) || this.#mayPass(shard));
       // A large command blocks the queue until it fits. Otherwise smaller commands would pass it forever.
       if (isReady && !this.#fits(call)) return;
       this.#turns.shift();
@@ -146,11 +147,12 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** The lane whose turn it is. It is empty only if both are. */
-  #nextLaneOf({ main, hot, isHotNext }: Shard<Call>): CallLane<Call> {
+  #nextLaneOf(shard: Shard<Call>): CallLane<Call> {
+    const { main, hot, isHotNext } = shard;
     this.#dropExpired(main);
     if (hot === undefined) return main;
     this.#dropExpired(hot);
-    return hot.length > 0 && (isHotNext || main.length === 0) ? hot : main;
+    return hot.length > 0 && (isHotNext || main.length === 0) && !this.#mayPass(shard) ? hot : main;
   }
 
   /** Removes the calls before the first one that is still worth sending. */
@@ -210,6 +212,20 @@ export class CallQueue<Call extends QueuedCall> {
     );
   }
 
+  /**
+   * After the window has shrunk, a hot object's open calls can keep their shard above its share for seconds. The other
+   * objects get every second slot that becomes free in that time.
+   */
+  #mayPass({ main, hot, freedExcess, openBytes }: Shard<Call>): boolean {
+    return freedExcess >= 2 && hot !== undefined && main.length > 0 && openBytes < SHARD_WINDOW_BYTES;
+  }
+
+  #addOpen(shard: Shard<Call>, weight: number): void {
+    this.#open -= this.#countedOf(shard);
+    shard.open += weight;
+    this.#open += this.#countedOf(shard);
+  }
+
   #freeSlotsOf({ open }: Shard<Call>): number {
     return this.#shareOfShard - open;
   }
@@ -223,9 +239,9 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #start(shard: Shard<Call>, call: Call): void {
-    call.weight = Math.min(call.weight, this.#freeSlotsOf(shard));
-    shard.open += call.weight;
-    this.#open += call.weight;
+    call.weight = Math.min(call.weight, Math.max(1, this.#freeSlotsOf(shard)));
+    shard.freedExcess = Math.max(0, shard.freedExcess - 2);
+    this.#addOpen(shard, call.weight);
     shard.openBytes += call.bytes;
     this.#openBytes += streamBytesOf(call);
     this.#send(call, Math.max(call.askedMs, this.#nowMs));
@@ -245,6 +261,7 @@ export class CallQueue<Call extends QueuedCall> {
         main: new CallLane(),
         hot: undefined,
         isHotNext: false,
+        freedExcess: 0,
         servedMs: NEVER,
       };
       this.#shards.set(shardId, shard);
