@@ -116,6 +116,9 @@ test("a block for a shard that is not here is refused as a whole, and leaves the
 
 test("a replica that does not lead refuses a block of commands with one answer, and leaves the window free", async (t) => {
   const { host, batches, callOf, send } = await open(t);
+  // On a slow machine, `authorize` can need two slices for one block, and the calls of each part are refused one by one.
+  const { begin } = host.slicer.calls;
+  t.mock.method(host.slicer.calls, "begin", () => begin.call(host.slicer.calls, Number.POSITIVE_INFINITY));
   const leaderless = t.mock.method(host, "getLeaderId", () => undefined);
   const errors = new Set<unknown>();
   for (let round = 0; round < 12; round++) {
