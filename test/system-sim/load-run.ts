@@ -191,8 +191,8 @@ export class LoadRun extends SystemRun {
     }
     call.latencyMs = world.nowMs - call.startedMs;
     world.note(`${tag} ${operation.outcome}`);
-    // Opening a session is a call of its own.
-    const limitMs = (kind === "session" ? 2 : 1) * (timeoutMs + LATE_MS);
+    // Opening a session has its own timeout, and so has connecting for a proposal without a session.
+    const limitMs = (kind === "session" || kind === "propose" ? 2 : 1) * (timeoutMs + LATE_MS);
     if (call.latencyMs > limitMs) this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
   }
 
