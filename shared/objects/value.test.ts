@@ -41,3 +41,13 @@ test("whatever is read from a long run of one byte, the position advances, and s
   });
   fc.assert(property, { seed: 1, numRuns: 3_000 });
 });
+
+test("property names with the same length, first byte and last byte are told apart", () => {
+  const value = { abc: 1, axc: 2, "": 3, aéc: 4, "a\xc3\xa9c": 5, axxc: 6, __other__: 7, [`a${"b".repeat(200)}c`]: 8 };
+  assert.deepEqual(decodeValue(encodeValue([value, value], "value")), [value, value]);
+  const reserved = Buffer.from("\x09__proto__");
+  for (const reader of [new ValueReader(reserved), new ValueReader(reserved)])
+    assert.throws(() => reader.key(), MalformedError);
+  assert.equal(new ValueReader(Buffer.from("\x03abc")).key(), "abc");
+  assert.throws(() => new ValueReader(Buffer.from("\x03ab")).key(), MalformedError);
+});

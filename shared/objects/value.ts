@@ -484,6 +484,12 @@ export class ValueWriter {
   }
 }
 
+/**
+ * Recently decoded property names, by a hash of their length and their first and last byte. Most objects of a type have the
+ * same names, and V8 would have to look up each new string in its own table before using it as a property name.
+ */
+const RECENT_KEYS: string[] = new Array(1024).fill("");
+
 export class ValueReader {
   readonly #bytes: Buffer;
   #at = 0;
@@ -755,8 +761,15 @@ export class ValueReader {
   }
 
   key(): string {
+    const bytes = this.#bytes;
+    const at = this.#at;
+    const length = bytes[at] ?? 0;
+    const slot = (length + 7 * (bytes[at + 1] ?? 0) + 59 * (bytes[at + length] ?? 0)) % RECENT_KEYS.length;
+    const recent = RECENT_KEYS[slot] ?? "";
+    if (this.skips(recent)) return recent;
     const key = this.text();
     if (key === "__proto__") throw new MalformedError("a value has the key __proto__");
+    if (length <= SHORT_TEXT) RECENT_KEYS[slot] = key;
     return key;
   }
 
