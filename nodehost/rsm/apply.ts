@@ -219,8 +219,10 @@ export class Applier {
   #update(deadline: TimeMs): Promise<void> | undefined {
     const { kind, machine } = this.#options.machine;
     const partial = machine.partialUpdate;
-    if (partial !== undefined && partial.replaces === (kind === "memory" ? machine.updateBatch : machine.update))
-      return this.#updateBatch(partial.apply, this.#takeBatch(deadline), true);
+    if (partial !== undefined && partial.replaces === (kind === "memory" ? machine.updateBatch : machine.update)) {
+      const isOverBudget = (): boolean => this.#options.now() >= deadline;
+      return this.#updateBatch((entries) => partial.apply(entries, isOverBudget), this.#takeBatch(deadline), true);
+    }
     if (kind !== "memory") return this.#updateBatch((entries) => machine.update(entries), this.#takeBatch(deadline));
     if (machine.updateBatch === undefined) return this.#updateOne(machine);
     const update: BatchUpdate = (entries) => machine.updateBatch?.(entries) ?? [];
@@ -244,7 +246,7 @@ export class Applier {
       this.#batchEnd = entries.at(-1)?.index ?? first;
       return this.#later(first, answer, (results) => this.#finish(entries, results, isPartial));
     }
-    const cost = (now() - started) / entries.length;
+    const cost = (now() - started) / (isPartial ? answer.length : entries.length);
     this.#entryCostMs += (cost - this.#entryCostMs) * COST_WEIGHT;
     this.#finish(entries, answer, isPartial);
     return undefined;

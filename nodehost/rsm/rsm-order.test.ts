@@ -74,6 +74,16 @@ test("a partial update may return results for the first entries and gets the oth
   await assert.rejects(drain(rsm), /must answer 2 results/);
 });
 
+test("a partial update learns when its time is up, even before the cost of an entry is known", () => {
+  const { rsm, machine, clock } = concurrentRig();
+  const apply = (entries: readonly SmEntry[], isOverBudget: () => boolean) =>
+    entries.flatMap(() => (isOverBudget() ? [] : { value: ++clock.ms }));
+  Object.assign(machine, { partialUpdate: { replaces: machine.update, apply } });
+  rsm.enqueue(commands(1, 100));
+  assert.deepEqual([rsm.run(3), rsm.applied], ["more", 3]);
+  assert.deepEqual([rsm.run(1000), rsm.applied], ["idle", 100]);
+});
+
 test("an application that wraps update gets each entry once, and the partial update is not used", async () => {
   const { rsm, machine, sink } = concurrentRig();
   const update = machine.update.bind(machine);

@@ -214,8 +214,14 @@ export interface OnDiskStateMachine {
 export interface PartialUpdate {
   /** The original `update` or `updateBatch`. If the state machine has another one, the host calls that instead of `apply`. */
   readonly replaces: unknown;
-  /** Applies at least the first entry, and returns one result per applied entry. The host passes the rest again. */
-  readonly apply: (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
+  /**
+   * Applies at least the first entry, and returns one result per applied entry. The host passes the rest again.
+   * `isOverBudget` returns true once the replica has used up its time for this turn.
+   */
+  readonly apply: (
+    entries: readonly SmEntry[],
+    isOverBudget?: () => boolean,
+  ) => readonly Result[] | Promise<readonly Result[]>;
 }
 
 /** What a host gives Drumline's own machines on disk. Such a host also checks their data after a crash. @internal */

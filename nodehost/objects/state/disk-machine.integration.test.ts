@@ -299,6 +299,20 @@ test("among many shards, a replay is committed in small transactions", async (t)
   assert.deepEqual(await contentOf(disk), await contentOf(memory));
 });
 
+test("without time left, a replay applies one entry per call, in memory and on disk", async (t) => {
+  const [log, whole] = [await logOf(t, 10), new ObjectMachine(1, new Map())];
+  const expected = whole.update(log);
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  t.after(() => disk.close());
+  await disk.open(NEVER);
+  for (const machine of [disk, new ObjectMachine(1, new Map())]) {
+    assert.equal(machine.partialUpdate.replaces, machine.update);
+    for (const [at, result] of expected.entries())
+      assert.deepEqual(await machine.partialUpdate.apply(log.slice(at), () => true), [result]);
+    assert.deepEqual(await contentOf(machine), await contentOf(whole));
+  }
+});
+
 test("update applies its whole batch, even beyond the shard's share of memory", async (t) => {
   const [log, changes] = [await logOf(t, 60), new ChangeBudget()];
   for (let others = 0; others < 100; others++) changes.open();

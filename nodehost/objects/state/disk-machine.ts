@@ -51,7 +51,10 @@ interface Opened {
 }
 
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
-  readonly partialUpdate: PartialUpdate = { replaces: this.update, apply: (entries) => this.#apply(entries, true) };
+  readonly partialUpdate: PartialUpdate = {
+    replaces: this.update,
+    apply: (entries, isOverBudget) => this.#apply(entries, () => isOverBudget?.() === true || this.#isDueToWrite()),
+  };
   readonly #options: DiskOptions;
   #env: DiskHostEnv | undefined;
   #account = new ChangeBudget().open();
@@ -131,12 +134,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
-    return this.#apply(entries, false);
+    return this.#apply(entries);
   }
 
-  #apply(entries: readonly SmEntry[], stopsWhenFull: boolean): readonly Result[] | Promise<readonly Result[]> {
+  #apply(entries: readonly SmEntry[], mustStop?: () => boolean): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
-    const results = this.#change(() => (stopsWhenFull ? this.#applySome(entries, disk) : this.applyAll(entries)));
+    const results = this.#change(() => this.applyEntries(entries, mustStop));
     // `sync` writes again, and gets the error there.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
     const fullness = this.#fullness(disk);
@@ -151,16 +154,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return results;
   }
 
-  /** A replay brings thousands of changes at once. A host gives the entries again that this leaves over. */
-  #applySome(entries: readonly SmEntry[], disk: DiskStore): readonly Result[] {
-    if (entries.length === 1) return this.applyAll(entries);
-    const results: Result[] = [];
-    const limit = this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits;
-    for (const entry of entries) {
-      results.push(...this.applyAll([entry]));
-      if (this.#fullness(disk) >= limit) break;
-    }
-    return results;
+  /** A replay brings thousands of changes at once, which must not all be held in memory. */
+  #isDueToWrite(): boolean {
+    return this.#fullness(this.#sound()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);
   }
 
   /** The changes that are not durable, as a part of what this shard may hold back. */

@@ -24,7 +24,14 @@ import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
 import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
-import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
+import type {
+  ConcurrentStateMachine,
+  PartialUpdate,
+  Result,
+  SmEntry,
+  SnapshotSink,
+  SnapshotSource,
+} from "../../rsm/state-machine.js";
 import { SlotCache } from "../table/slot-cache.js";
 import { Answers } from "./answers.js";
 import { applyImport, applyRelease } from "./apply-import.js";
@@ -301,12 +308,18 @@ export abstract class ShardMachine {
     return this.#data.tables.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
   }
 
-  protected applyAll(entries: readonly SmEntry[]): readonly Result[] {
-    return entries.map((entry) => {
-      const result = this.#apply(entry);
+  /**
+   * Applies the first entry, and further ones until `mustStop` returns true. An entry holds between one and hundreds of
+   * commands, so the host cannot predict how long a batch takes.
+   */
+  protected applyEntries(entries: readonly SmEntry[], mustStop?: () => boolean): readonly Result[] {
+    const results: Result[] = [];
+    for (const entry of entries) {
+      if (results.length > 0 && mustStop?.() === true) break;
+      results.push(this.#apply(entry));
       this.#changeLog?.endEntry(entry.cmd);
-      return result;
-    });
+    }
+    return results;
   }
 
   /** The compiler demands a row for each kind of entry. entry.ts has their bytes. */
@@ -745,6 +758,12 @@ export abstract class ShardMachine {
 }
 
 export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
+  /** @internal */
+  readonly partialUpdate: PartialUpdate = {
+    replaces: this.update,
+    apply: (entries, isOverBudget) => this.applyEntries(entries, isOverBudget),
+  };
+
   [ESTIMATE_BYTES](): number {
     const { objects, rows } = this.memory;
     return objects.footprint.encodedBytes + rows.footprint.encodedBytes;
@@ -758,7 +777,7 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] {
-    return this.applyAll(entries);
+    return this.applyEntries(entries);
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
