@@ -4,7 +4,7 @@ import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../../kit/wait.js";
 import { ACCOUNTS } from "../accounts/plan.js";
-import { usageOf } from "../accounts/usage.js";
+import { privateMiB, usageOf } from "../accounts/usage.js";
 import { recordOf } from "../steady/subject.js";
 import { burst, type Call, callFor, randomText, throughput } from "../workload/calls.js";
 import { type Deployment, deploy, type Keyspace, PATIENT, type Site } from "../workload/deployment.js";
@@ -25,7 +25,8 @@ function writeTurn({ cluster }: Deployment, turnMs: number, call: Call): Turn {
     const beforeMs = cpuMs;
     cpuMs = usageOf(cluster.pids).cpuMs;
     const serverUs = (1_000 * (cpuMs - beforeMs)) / Math.max(1, outcome.succeeded);
-    return { perSecond: throughput(outcome), serverUs, failed: outcome.failed };
+    const memoryMiB = Math.max(...cluster.pids.map(privateMiB));
+    return { perSecond: throughput(outcome), serverUs, memoryMiB, failed: outcome.failed };
   };
 }
 

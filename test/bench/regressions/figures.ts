@@ -13,6 +13,7 @@ interface FigureRule {
 export const FIGURES = {
   perSecond: { title: "calls/s", tolerance: 1.1, higherIsBetter: true },
   serverUs: { title: "server CPU µs/call", tolerance: 1.1, offset: 1 },
+  memoryMiB: { title: "private MiB", tolerance: 1.1, offset: 1 },
   tookMs: { title: "duration ms", tolerance: 1.2, offset: 2 },
   medianMs: { title: "median ms", tolerance: 1.25, offset: 10 },
   // Election timeouts are random, between one and two times their minimum.

@@ -53,12 +53,13 @@ const flags = read<Flags>(
     problemOf("--systems", systems, megabytes ? LARGE_SYSTEMS : SYSTEMS),
 );
 
-function report({ phases, maximum, memoryMiB, restartsMs }: Figures): string {
+function report({ importMs, phases, maximum, memoryMiB, restartsMs }: Figures): string {
   const rows = phases.map(({ name, tookMs, p50Ms, p99Ms, slowestMs, ownMs, collectionMs, failed }) => {
     return [name, ...[tookMs / 1_000, p50Ms, p99Ms, slowestMs, ownMs, collectionMs].map(shown), `${failed}`];
   });
   return [
     aligned([["during", "seconds", "median", "p99", "longest call", "own stop", "collection", "failed"], ...rows]),
+    `${shown(importMs / 1_000)} s to import the accounts`,
     `${shown(maximum)} writes a second at most; ${shown(memoryMiB)} MiB of private memory in the largest server`,
     `${restartsMs.map((ms) => shown(ms / 1_000)).join(", ")} s from a start after a kill until all data answers`,
   ].join("\n");

@@ -28,6 +28,7 @@ export interface Phase extends Times, Stops {
 }
 
 export interface Figures {
+  readonly importMs: number;
   readonly phases: readonly Phase[];
   /** Writes a second of `CALLERS` callers on all keys, and the private memory of the largest server afterwards. */
   readonly maximum: number;
@@ -74,7 +75,9 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
   const { objects, note } = options;
   const accounts = new Accounts(subject, objects);
   note(`creating ${objects} accounts`);
+  const importBeganMs = performance.now();
   await accounts.create();
+  const importMs = performance.now() - importBeganMs;
   note(`${CALLERS} callers`);
   await accounts.depositFor(WARMUP_MS);
   const maximum = await accounts.depositFor(MAXIMUM_MS);
@@ -92,7 +95,7 @@ async function measure(subject: Subject, directory: string, options: SteadyOptio
     restartsMs.push(performance.now() - beganMs);
   }
   await accounts.check();
-  return { phases, maximum, memoryMiB, restartsMs };
+  return { importMs, phases, maximum, memoryMiB, restartsMs };
 }
 
 async function underLoad(subject: Subject, accounts: Accounts, directory: string, options: SteadyOptions) {
