@@ -39,7 +39,11 @@ await fails("exists for a stranger", () => drumline.exists("tab", "a", { caller:
 
 await tab("billed").bill();
 const imported = { type: "tab", key: "billed", state: { owner: "", euros: 1 } };
-await works("an import over an open effect", () => drumline.import([imported], { replace: true }));
+await works("an import over an open effect", async () => {
+  // Later releases add fields to the result.
+  const result = await drumline.import([imported], { replace: true });
+  return { imported: result.imported, skipped: result.skipped };
+});
 await works("the effect stays listed", async () => (await drumline.inspect("tab", "billed")).givenUpCount);
 
 await tab("values").set({ z: new Uint8Array([0, 255]), a: new Map([[2n, new Set(["é😀"])]]), 7: -0, m: undefined });
