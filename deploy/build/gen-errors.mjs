@@ -27,6 +27,9 @@ The table lists each code's usual outcome. An individual error can have a differ
 **Retry** says whether the same request may succeed later. After the outcome \`unknown\`, a retry can apply a command twice.
 For example, a deposit that fails with \`DL_ERR_TIMEOUT\` may already be in the account.
 
+A client retries a call until its timeout, and may then report the error of an earlier attempt. For example,
+\`DL_ERR_NOT_LEADER\` after the full timeout means that the client reached no leader in that time.
+
 The library throws an \`OpError\` with \`code\`, \`outcome\`, \`retryable\`, \`message\` and \`hint\` (the column "try").
 The \`drumline\` command prints \`drumline: <code>: <message>\` and \`try: <hint>\`. gRPC responses carry the code and the
 outcome in a trailer. Use \`code\` and \`outcome\` to distinguish errors: messages may be reworded, and other properties are

@@ -223,7 +223,8 @@ export async function showOperation(output: Output, admin: MasterClient, word: s
   }
   await output.learnNames(found);
   const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
-  output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${ageText(ageMs)} old`);
+  const time = state === "open" ? `${ageText(ageMs)} old` : `took ${ageText(ageMs)}`;
+  output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${time}`);
   output.line(`because:  ${output.named(reason)}`);
   if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
   output.line("");

@@ -103,7 +103,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
     command: { kind: "beginSplit", shardId, atSlot, lineage, cci, afterSplitId, pauseMaxMs, reason, atMs },
     expectedPauseMs: pauseMs,
     lines: [
-      `shard ${shardId} of keyspace ${keyspace.name} is split into two new shards on its hosts, with slots ${halves}`,
+      `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
       `it has ${weightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
     ],
     cautions,

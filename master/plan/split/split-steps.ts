@@ -103,7 +103,10 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const limitMs = isSealed || operation.step > 0 ? pauseMaxMs : Math.ceil(pauseMaxMs * SEAL_SHARE);
   const isLate = ctx.memory.shard(shardId).hasLasted("splitPreparing", limitMs, splitId) && outcome.waiting.length > 0;
   const why =
-    whyAbort(running, facts, outcome) ?? (isLate ? `waited ${limitMs} ms ${waitsText(outcome.waiting)}` : undefined);
+    whyAbort(running, facts, outcome) ??
+    (isLate
+      ? `waited ${limitMs} ms ${waitsText(outcome.waiting)} (check the load and the logs of its hosts)`
+      : undefined);
   if (why === undefined) return outcome;
   return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
 }

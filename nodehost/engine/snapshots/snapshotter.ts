@@ -89,7 +89,8 @@ export class Snapshotter {
     this.#nextAt = this.#schedule(index);
     this.request({}).catch((error: unknown) => {
       if (isOpError(error) && (error.code === "DL_ERR_NO_SNAPSHOT" || error.code === "DL_ERR_SYSTEM_BUSY")) return;
-      this.#warn(error, "automatic snapshot failed");
+      // Stopping a replica aborts its snapshot, which is no failure.
+      if (!this.#signal.aborted) this.#warn(error, "automatic snapshot failed");
     });
   }
 
