@@ -35,7 +35,7 @@ for (const release of recordings()) {
 
     const said = await b.ok("restore", "--from", from, "--keyspace", recorded.keyspace, "--as", "old", "--voters", "1");
     // Backups hold the messages between shards from 0.3 on.
-    assert.equal(/not saved at one moment/.test(said), offices === undefined, said);
+    assert.equal(/not saved at the same point in time/.test(said), offices === undefined, said);
     const copy = await b.connect("old");
     assert.deepEqual(byName([...(await objectsOf(copy)).values()] as objects.ObjectRecord[]), byName(records));
     await b.ok("keyspace", "resume", "old", "--yes");
