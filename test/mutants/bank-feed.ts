@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     id: "feed-skips-what-was-trimmed",
-    seed: ["objects", 7],
+    seed: ["objects", 8],
     file: "nodehost/objects/admin/feed-position.ts",
     find: "if (position.offset < log.start) {",
     replace:

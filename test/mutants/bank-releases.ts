@@ -50,7 +50,7 @@ const BUGS: readonly Mutant[] = [
     find: 'shardSupports(level, "callVersions")',
     replace: "level < 0",
     invariant: "the call of an effect is booked in the wrong unit",
-    seed: ["objects", 16],
+    seed: ["objects", 12],
   },
   {
     id: "import-drops-effects",
