@@ -51,10 +51,10 @@ test("objects are saved at one moment; a broken hold fails the backup, which rem
   assert.deepEqual([broken.failed, broken.pruned, await consistentIn(broken)], [2, [], []]);
   for (const { checked, error } of broken.entries.slice(1)) {
     assert.equal(checked, true, "the data is exported all the same");
-    assert.match(error ?? "", /not at one moment .* shard 2 took messages too early/);
+    assert.match(error ?? "", /not at the same time .* shard 2 took messages too early/);
   }
   const { events } = await d.call(MASTER_SERVICE.listEvents, {});
-  assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at one moment/);
+  assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at the same time/);
 });
 
 async function useLevel2(t: TestContext, d: Deployment): Promise<void> {

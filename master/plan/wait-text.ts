@@ -158,8 +158,8 @@ const WAITS: Texts<Wait> = {
   lossUnproven: ({ evidence }) => evidence,
   splitPrepare: ({ awaits }) => preparationText(awaits),
   splitEnd: ({ awaits }) => {
-    if (typeof awaits === "object") return `for shard ${awaits.child} to thaw`;
-    return awaits === "retire" ? "for the old shard to retire" : "for the shard to thaw";
+    if (typeof awaits === "object") return `waiting for shard ${awaits.child} to thaw`;
+    return awaits === "retire" ? "waiting for the old shard to retire" : "waiting for the shard to thaw";
   },
   unknownSplit: ({ state }) => unknownSplitText(state),
 
@@ -252,10 +252,10 @@ const initialText = renderer<InitialState>({
 });
 
 const preparationText = renderer<SplitPreparation>({
-  freeze: "for the shard to freeze",
-  messages: "for its messages to reach the other shards",
-  leader: ({ shardId }) => `for shard ${shardId} to elect a leader`,
-  replica: ({ replicaId, shardId, hostId }) => `for replica ${replicaId} of shard ${shardId} on ${hostId}`,
+  freeze: "waiting for the shard to freeze",
+  messages: "waiting for its messages to reach the other shards",
+  leader: ({ shardId }) => `waiting for shard ${shardId} to elect a leader`,
+  replica: ({ replicaId, shardId, hostId }) => `waiting for replica ${replicaId} of shard ${shardId} on ${hostId}`,
 });
 
 export function wasSplitText(children: readonly ShardId[]): string {

@@ -22,7 +22,7 @@ const RUNS = {
   without1: [[0, 2], manifest([0, 2], { failed: 1 })],
   unsound: [
     [0, 1],
-    JSON.stringify({ failed: 1, entries: [{ shardId: 0 }, { shardId: 1, error: "not at one moment" }] }),
+    JSON.stringify({ failed: 1, entries: [{ shardId: 0 }, { shardId: 1, error: "not at the same time" }] }),
   ],
   halfRemoved: [[0], manifest([0, 1], {})],
   interrupted: [[0, 1], undefined],

@@ -247,9 +247,9 @@ async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<
   if (cut.kind === "unsupported") {
     const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.objectsOf03)} or later`;
     const what = "if it holds objects, a restore may lose messages between them, or repeat some";
-    run.warnings.push(`the shards of keyspace ${name} are not saved at one moment until ${needed}: ${what}`);
+    run.warnings.push(`the shards of keyspace ${name} are not saved at the same time until ${needed}: ${what}`);
     return entries;
   }
-  const error = `exported, but not at one moment with the rest of keyspace ${name}; repeat the backup: ${cut.why}`;
+  const error = `exported, but not at the same time as the rest of keyspace ${name}; repeat the backup: ${cut.why}`;
   return entries.map((entry) => (entry.error === "" ? { ...entry, error } : entry));
 }

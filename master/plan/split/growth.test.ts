@@ -183,7 +183,7 @@ test("a shard that does not get rid of its messages is thawed after the abort is
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
   g.split = { splitId: 2, phase: "draining" };
   assert.deepEqual([g.step(4_000), g.step(6_000), g.step()], ["freeze", "finishOperation", "thaw"]);
-  assert.match(g.lastNote, /waited \d+ ms for its messages to reach the other shards/);
+  assert.match(g.lastNote, /timed out after \d+ ms waiting for its messages to reach the other shards/);
   g.split = { splitId: 2, phase: "open" };
   assert.equal(g.step(), "endSplit");
   assert.match(g.step(), /the last split was aborted, and the next one waits/);

@@ -85,7 +85,7 @@ export function continueSplit(
     ctx,
     operation,
     "done",
-    `shards ${into} have the slots; the masters still wait ${waitsText(outcome.waiting)}`,
+    `shards ${into} have the slots; the masters are still ${waitsText(outcome.waiting)}`,
   );
   return { ...outcome, actions: [...outcome.actions, ended] };
 }
@@ -105,7 +105,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const why =
     whyAbort(running, facts, outcome) ??
     (isLate
-      ? `waited ${limitMs} ms ${waitsText(outcome.waiting)} (check the load and the logs of its hosts)`
+      ? `timed out after ${limitMs} ms ${waitsText(outcome.waiting)} (check the load and the logs of its hosts)`
       : undefined);
   if (why === undefined) return outcome;
   return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
