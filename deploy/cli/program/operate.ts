@@ -112,7 +112,7 @@ function addRecoverVerb(program: Command, run: Run): void {
     .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
     .option(
       "--survivor <replica>",
-      "replica to recover a single shard from; no other survivor may have more log entries",
+      "recover one shard from this replica; refused if another survivor has more log entries",
     )
     .option(
       "--give-up <hosts>",
