@@ -101,7 +101,7 @@ type CooldownKey =
   | readonly [ClusterCooldown]
   | readonly [HostCooldown, HostId, incarnation: number | undefined]
   | readonly [ShardCooldown, ShardId]
-  | readonly ["leaderOffered", ShardId, HostId, returnedMs: number | undefined]
+  | readonly ["leaderOffered", ShardId, HostId, lastReturnMs: number]
   | readonly [MemberCooldown, ShardId, ReplicaId]
   | readonly [`${DepartureCooldown}Left`, ShardId, HostId];
 

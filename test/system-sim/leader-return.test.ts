@@ -36,7 +36,8 @@ async function begin(seed: number) {
 }
 
 test("M19: every host has its share of the leaders soon after a rolling restart", async () => {
-  for (const seed of seedsOf(1, 20)) {
+  // With the named seed, a host needs a leader back that it has passed on to a host that restarted after it.
+  for (const seed of [70210015, ...seedsOf(1, 20)]) {
     const { system, world, stop, verify } = await begin(seed);
     for (const { number } of system.hostMachines) {
       await stop(number);

@@ -4,7 +4,7 @@
  * leaders is idle. balance-leaders.ts handles every other imbalance, after the cluster has been calm for minutes.
  *
  * Invariants: a host that has recently crashed or keeps failing gets nothing here. Each replica is offered the leadership
- * once per return of its host, so a host that gives its leaders away again is not fed in a loop.
+ * once per return of any host, so a host that gives its leaders away again is not fed in a loop.
  */
 import type { Sliced } from "../../../shared/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
@@ -26,6 +26,11 @@ interface Receiver {
   readonly hostId: HostId;
   /** Undefined if the host has not returned recently. It then takes only new shards. */
   readonly returnedMs: number | undefined;
+  /**
+   * The latest return of any host. In a rolling restart, a host passes some of its new leaders on to the hosts that return
+   * after it, and may need the same leaders back later.
+   */
+  readonly lastReturnMs: number;
   readonly tolerance: number;
   /** The shards that it could lead, by the host that leads them now. They are listed when first needed. */
   options?: Map<HostId, ShardRecord[]>;
@@ -98,6 +103,8 @@ function listReceivers(round: Round, includesNewShards: boolean): Receiver[] {
   const most = Math.max(...counts.values());
   // With few shards, the usual tolerance of two leaders would leave a restarted host without any.
   const [usual, strict] = [toleranceOf(round), toleranceOf(round, 1)];
+  const returns = [...counts.keys()].flatMap((hostId) => ctx.host(hostId)?.returnedMs ?? []);
+  const lastReturnMs = Math.max(...returns);
   const receivers: Receiver[] = [];
   for (const [hostId, count] of counts) {
     const host = ctx.host(hostId);
@@ -105,7 +112,7 @@ function listReceivers(round: Round, includesNewShards: boolean): Receiver[] {
     const returnedMs = isRecent(host.returnedMs) ? host.returnedMs : undefined;
     const tolerance = returnedMs === undefined ? usual : strict;
     if ((returnedMs !== undefined || includesNewShards) && most - count > tolerance)
-      receivers.push({ hostId, returnedMs, tolerance });
+      receivers.push({ hostId, returnedMs, lastReturnMs, tolerance });
   }
   return receivers;
 }
@@ -141,10 +148,10 @@ function* takeOne(round: Round, receiver: Receiver): Sliced<boolean> {
   return false;
 }
 
-function offerLeadership(round: Round, shard: ShardRecord, { hostId, returnedMs }: Receiver): boolean {
+function offerLeadership(round: Round, shard: ShardRecord, { hostId, returnedMs, lastReturnMs }: Receiver): boolean {
   const { ctx } = round;
   const { shardId } = shard;
-  const offered = ["leaderOffered", shardId, hostId, returnedMs] as const;
+  const offered = ["leaderOffered", shardId, hostId, lastReturnMs] as const;
   if (round.done.has(shardId) || ctx.isChanging(shardId) || ctx.memory.isCooling(offered)) return false;
   const facts = transferable(ctx, shard);
   const to = facts?.voters.find((member) => member.hostId === hostId);
