@@ -204,7 +204,8 @@ export class Command {
     else {
       const value = own();
       this.seen.push(Reflect.deleteProperty(object, key));
-      if (kind > 6) Reflect.set(object, kind === 7 ? key : this.#key(), value);
+      // Without an own property of that name, `__proto__` sets the prototype, and a cycle throws even on a plain value.
+      if (kind > 6) Reflect.set(object, kind === 7 && key !== "__proto__" ? key : this.#key(), value);
     }
   }
 
