@@ -27,7 +27,7 @@ function type(cwd: string, line: string): Promise<Answer> {
   });
 }
 
-test("the commands of the page on releasing back up, check, watch, go back and fix forward", async (t) => {
+test("the commands of the page on releasing back up, check, watch, roll back and fix forward", async (t) => {
   let terminals: Terminals | undefined;
   // Hooks run in order, so the process ends before its directory is removed.
   t.after(() => terminals?.close());
@@ -79,7 +79,7 @@ test("the commands of the page on releasing back up, check, watch, go back and f
   assert.equal(await deposit("bob", 1), "8");
   assert.match(await deposit("alice", 1), /version 2 wrote account "alice"/);
   assert.match(await follow("Watch"), /that a newer version has changed.*: 1\n/);
-  assert.equal(await follow("Go back"), "alice\n");
+  assert.equal(await follow("Roll back"), "alice\n");
   await eventually("status counts the refused object", async () =>
     (await type(project, "npx drumline status")).stdout.includes("1 object of a newer version is refused"),
   );
