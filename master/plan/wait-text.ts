@@ -103,7 +103,9 @@ const WAITS: Texts<Wait> = {
   inconsistent: ({ evidence }) => evidence,
   memberNotLive: ({ replicaId, hostId, role, condition, match, evidence }) => {
     const other = condition === "unconfirmed" ? "is running, but no leader can reach it" : condition;
-    const text = condition === "running" ? `lags at index ${match}` : other;
+    // A new leader starts at index 0 for every member, whatever the member's log holds.
+    const lag = match === 0 ? "no leader has confirmed its log yet" : `lags at index ${match}`;
+    const text = condition === "running" ? lag : other;
     const why = evidence === "" ? "" : ` (${evidence})`;
     return `replica ${replicaId} on ${hostId}: ${role === "witness" ? "witness " : ""}${text}${why}`;
   },

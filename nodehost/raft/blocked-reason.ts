@@ -55,5 +55,5 @@ export function blockedReasonText(status: Pick<RaftStatus, "blockedReason" | "la
     return `leader ${by} and this replica disagree on whether this replica is a witness`;
   const there = `its log ends at index ${blockedReason.lastIndex} of term ${blockedReason.lastTerm}`;
   const here = `this one at ${last} of term ${lastTerm}`;
-  return `replica ${by} refuses its vote, ${there}, ${here}: a voter that holds those entries must return`;
+  return `replica ${by} refuses its vote, ${there}, ${here}: if no leader is elected, a voter that holds those entries must return`;
 }

@@ -273,7 +273,7 @@ test("P23: with one voter lost and the other behind the witness, the shard refus
   assert.equal(
     blockedReasonText(status),
     `replica 3 refuses its vote, its log ends at index ${last} of term ${lastTerm}, this one at ${status.last} of ` +
-      `term ${status.lastTerm}: a voter that holds those entries must return`,
+      `term ${status.lastTerm}: if no leader is elected, a voter that holds those entries must return`,
   );
   net.restart(1);
   net.elapse(6 * T);

@@ -164,7 +164,10 @@ function offerLeadership(round: Round, shard: ShardRecord, { hostId, returnedMs,
     ctx.memory.isCooling(["chosenToLead", shardId, from.replicaId], sinceReturnMs)
   )
     return false;
-  const why = returnedMs === undefined ? "the shard is new, and that host has fewer leaders" : "that host is back";
+  const why =
+    returnedMs === undefined
+      ? "the shard is new, and that host has fewer leaders"
+      : "that host returned recently, and has fewer leaders";
   if (!mayLead(ctx, { shard, hostId: from.hostId }, hostId) || !requestTransfer(round, facts, to, why)) return false;
   ctx.memory.startCooldown(offered, RETURN_MS);
   ctx.memory.leaderOffers.push({ shardId, from, to: { hostId, replicaId: to.replicaId }, atMs: ctx.nowMs });

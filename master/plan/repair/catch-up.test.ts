@@ -25,7 +25,7 @@ test("a copy that takes long is not given up as long as it makes progress", () =
   }
   const why = explainShard(world.view(), 0, 1).join("\n");
   assert.match(why, /copying to h\d: \d+ MB of 9\.0 GB, about \d+ h left/);
-  assert.doesNotMatch(why, /lags at index/, "the transfer already explains the lag");
+  assert.doesNotMatch(why, /lags at index|confirmed its log/, "the transfer already explains the lag");
   world.run(CONFIG.catchUpStallMs + 10_000);
   assert.equal(failed(), 1, "without progress it is given up");
 });
