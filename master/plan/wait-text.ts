@@ -103,9 +103,7 @@ const WAITS: Texts<Wait> = {
   inconsistent: ({ evidence }) => evidence,
   memberNotLive: ({ replicaId, hostId, role, condition, match, evidence }) => {
     const other = condition === "unconfirmed" ? "is running, but no leader can reach it" : condition;
-    // A new leader starts at index 0 for every member, whatever the member's log holds.
-    const lag = match === 0 ? "no leader has confirmed its log yet" : `lags at index ${match}`;
-    const text = condition === "running" ? lag : other;
+    const text = condition === "running" ? lagText(match) : other;
     const why = evidence === "" ? "" : ` (${evidence})`;
     return `replica ${replicaId} on ${hostId}: ${role === "witness" ? "witness " : ""}${text}${why}`;
   },
@@ -198,6 +196,11 @@ function outageText(gone: readonly HostId[], running: readonly HostId[]): string
 function namesOf(hostIds: readonly HostId[]): string {
   const more = hostIds.length > NAMED_HOSTS_MAX ? ` and ${hostIds.length - NAMED_HOSTS_MAX} more` : "";
   return `${hostIds.slice(0, NAMED_HOSTS_MAX).join(", ")}${more}`;
+}
+
+/** A new leader starts at index 0 for every member, whatever the member's log holds. */
+function lagText(match: number): string {
+  return match === 0 ? "has not confirmed its log to the leader yet" : `lags at index ${match}`;
 }
 
 function roughly(ms: number): string {
@@ -323,7 +326,7 @@ export const moveObstacleText = renderer<MoveObstacle>({
 });
 
 export const leadObstacleText = renderer<LeadObstacle>({
-  notLive: ({ condition, match }) => (condition === "running" ? `it lags at index ${match}` : `it is ${condition}`),
+  notLive: ({ condition, match }) => (condition === "running" ? `it ${lagText(match)}` : `it is ${condition}`),
   trouble: ({ evidence }) => `it is ${evidence}`,
   slow: ({ evidence }) => `the host is slow (${evidence})`,
   host: ({ state }) => `the host is ${state.toLowerCase()}`,
