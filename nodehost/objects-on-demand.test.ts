@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { build, type Metafile } from "esbuild";
 import { open } from "../deploy/server/index.js";
+import { run } from "../test/e2e/package/pack.js";
 import { tempDir } from "../test/kit/temp.js";
 import { HANG_MS } from "../test/kit/wait.js";
-import { run } from "../test/pack/pack.js";
-import { ROOT } from "../test/tidy/scan.js";
+import { ROOT } from "../test/repo/scan.js";
 import { defineObject } from "./objects.js";
 
 const ENTRY = "dist/nodehost/objects.js";

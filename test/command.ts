@@ -1,7 +1,7 @@
 /**
  * Command lines of the npm scripts: `--help`, and one clear line about a wrong argument (exit code 2).
  *
- *   const flags = read<Flags>(command("soak", "Fresh seeds …").option("--minutes <n>", "how long", positive, 60));
+ *   const flags = read<Flags>(command("sim -- soak", "Fresh seeds …").option("--minutes <n>", "how long", positive, 60));
  */
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -61,4 +61,18 @@ export function positive(text: string): number {
 /** True if the file with this `import.meta.url` was started as a program, not imported. */
 export function isProgram(url: string): boolean {
   return process.argv[1] === fileURLToPath(url);
+}
+
+/**
+ * Runs the program that the first argument names, as if it had been started directly with the other arguments. If the
+ * first argument names none, the first program of the table runs. The paths are relative to `base`.
+ */
+export async function runSubcommand(programs: Readonly<Record<string, string>>, base: string): Promise<void> {
+  const names = Object.keys(programs);
+  const [first = ""] = process.argv.slice(2);
+  const isNamed = names.includes(first);
+  if (first === "--help" || first === "-h") console.log(`The first argument may be one of: ${names.join(", ")}\n`);
+  const url = new URL(programs[isNamed ? first : (names[0] ?? "")] ?? "", base);
+  process.argv.splice(1, isNamed ? 2 : 1, fileURLToPath(url));
+  await import(url.href);
 }

@@ -27,21 +27,10 @@ process.env.UV_THREADPOOL_SIZE ??= "16";
 const PROGRAMS = {
   demo: { file: "deploy/cli/main.js", args: ["demo"], scope: "run" },
   example: { file: "examples/main.js", args: [], scope: "run" },
-  sim: { file: "test/sim/simulators.js", args: [] },
-  golden: { file: "test/golden/main.js", args: [] },
-  "golden:rewrite": { file: "test/golden/main.js", args: ["--rewrite"] },
-  worlds: { file: "test/worlds/main.js", args: [] },
+  sim: { file: "test/sim/main.js", args: [] },
   mutants: { file: "test/mutants/run.js", args: [] },
-  soak: { file: "test/sim/soak.js", args: [] },
   bench: { file: "test/bench/main.js", args: [] },
-  "bench:master": { file: "test/bench/master/main.js", args: [] },
-  "bench:repair": { file: "test/bench/repair/main.js", args: [] },
-  "bench:storage": { file: "test/bench/storage/main.js", args: [] },
-  "power-sweep": { file: "test/storage/power-sweep.js", args: [] },
-  "io-sweep": { file: "test/io/main.js", args: [] },
-  leaks: { file: "test/leaks/main.js", args: [] },
-  chaos: { file: "test/chaos/main.js", args: [] },
-  "crash-sweep": { file: "test/chaos/crash-sweep.js", args: [] },
+  chaos: { file: "test/faults/main.js", args: [] },
 };
 
 const OTHER_VERBS = [

@@ -1,9 +1,9 @@
 /**
- * Writes test/api/api.txt: every symbol that the package exports, with its members and their types, as declared
+ * Writes test/repo/api.txt: every symbol that the package exports, with its members and their types, as declared
  * in the compiled .d.ts files, and the defaults of all options. Every change of the public interface shows up as a change
  * of that file.
  *
- *   node deploy/build/gen-api.mjs                 writes test/api/api.txt from dist
+ *   node deploy/build/gen-api.mjs                 writes test/repo/api.txt from dist
  *   node deploy/build/gen-api.mjs --print <dist>  prints the text for that directory (used by a test)
  *   node deploy/build/gen-api.mjs --whole <dist>  also prints types that exported ones refer to without being exported
  *   node deploy/build/gen-api.mjs --undocumented <dist>  prints exported symbols and methods without a comment
@@ -266,4 +266,4 @@ if (flag === "--undocumented")
   );
 else if (flag === "--print") process.stdout.write(report.render() + report.renderDefaults());
 else if (flag === "--whole") process.stdout.write(report.renderWhole());
-else writeFileSync(join(root, "test/api/api.txt"), report.render() + report.renderDefaults());
+else writeFileSync(join(root, "test/repo/api.txt"), report.render() + report.renderDefaults());

@@ -2,7 +2,7 @@
  * Writes docs/reference/configuration.md, docs/reference/commands.md and docs/reference/metrics.md from the compiled settings, commands and metrics.
  *
  *   node deploy/build/gen-reference.mjs                 writes the three pages from dist
- *   node deploy/build/gen-reference.mjs --print <dist>  prints them as JSON, made from that folder (the tidy test)
+ *   node deploy/build/gen-reference.mjs --print <dist>  prints them as JSON, made from that folder (the repository test)
  *
  * Run after `npm run build`, whenever a setting, a command or a metric changes. Opens a host on a free port of
  * 127.0.0.1 and a temporary directory, to ask it for its metrics.

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import { isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, FEATURES, versionOfLevel } from "../../shared/types/features.js";
-import { read } from "../../test/tidy/scan.js";
+import { read } from "../../test/repo/scan.js";
 import { type Command, encodeCommand } from "./commands.js";
 import { MasterDb } from "./machine.js";
 import { CHUNK_BYTES_MAX, encodeSnapshot, SNAPSHOT_VERSION } from "./state/snapshot.js";

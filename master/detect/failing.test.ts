@@ -1,4 +1,4 @@
-/** Tests whom the masters believe when one host misses another. master/plan/lasting.integration.test.ts has the consequences. */
+/** Tests whom the masters believe when one host misses another. master/plan/permanent-faults.integration.test.ts has the consequences. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noteMissed } from "./failing.js";

@@ -1,7 +1,7 @@
 /** Tests which changes create events. While hosts cannot be heard, there are no events about shards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World, WorldMaster } from "../../test/planner/planner-world.js";
+import { TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import type { Plan, PlanView } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 import { EventDetector } from "./event-detector.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { SelfWatch } from "./hearing-watch.js";
 
 test("a host that becomes Down is reported at the next tick, and once", async () => {

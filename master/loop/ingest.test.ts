@@ -14,8 +14,8 @@ import {
   encodeHostDelta,
   encodeNodeHostInfo,
 } from "../../shared/wire/index.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { DeploymentClock, deriveTiming, FailureDetector, ObservationImage } from "../detect/index.js";
 import { Ingest } from "./ingest.js";
 import { Dispatcher } from "./request-dispatch.js";

@@ -1,8 +1,8 @@
 /** Tests that the leader transfers of the balancer leave events, but few. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LONG_MS, many, settled } from "../../test/planner/balance-kit.js";
-import { World } from "../../test/planner/planner-world.js";
+import { LONG_MS, many, settled } from "../../test/sim/planner/balance-kit.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import { LeaderEvents } from "./leader-events.js";
 
 test("every shard whose leader the balancer moves is counted in an event, and many share one", () => {

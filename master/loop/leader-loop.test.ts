@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
 import type { Priority } from "../../shared/env/slicer.js";
 import { atOnce, type Sliced } from "../../shared/sliced.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
-import { CONFIG, DEPLOYMENT } from "../../test/planner/planner-data-plane.js";
-import { World } from "../../test/planner/planner-world.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
+import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import { LeaderLoop } from "./leader-loop.js";
 
 const CYCLE_MS = 100;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { LeadershipProof } from "./leadership-proof.js";
 
 function rig() {

@@ -1,7 +1,7 @@
 /** Tests when a new leader reads reports instead of planning. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import type { Mode } from "../detect/index.js";
 import { ReportIntake } from "./report-intake.js";
 

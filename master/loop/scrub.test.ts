@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import type { Command } from "../db/index.js";
 import { Scrubber, type StateSource } from "./scrub.js";
 

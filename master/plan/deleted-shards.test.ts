@@ -1,8 +1,8 @@
 /** Tests that deleted shards are removed from shard 0 only when none of their data can return. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG } from "../../test/planner/planner-data-plane.js";
-import { World } from "../../test/planner/planner-world.js";
+import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 
 const LONG_MS = 240_000;
 const config = { ...CONFIG, forgetMs: 30_000 };

@@ -1,7 +1,7 @@
 /** Tests which shards are checked again. Every plan of planner-world.ts checks that none is missed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import type { HostState } from "../detect/index.js";
 import { DirtyShards, type PlanView, plan } from "./index.js";
 

@@ -1,7 +1,7 @@
 /** Tests that a host that fails repeatedly waits longer each time before it gets replicas again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World } from "../../test/planner/planner-world.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 
 const UP_MS = 12 * TIMING.downMs;
 

@@ -1,9 +1,9 @@
 /** Rules that protect clients: few large copies at once, from a host that stays, and warm leaders. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { apart, LONG_MS, leaders, many, settled } from "../../test/planner/balance-kit.js";
-import { CONFIG } from "../../test/planner/planner-data-plane.js";
-import { STEP_MS, World } from "../../test/planner/planner-world.js";
+import { apart, LONG_MS, leaders, many, settled } from "../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
+import { STEP_MS, World } from "../../test/sim/planner/planner-world.js";
 import { targetOf } from "../db/index.js";
 import { PlanContext } from "./context.js";
 

@@ -1,7 +1,7 @@
 /** Tests that hosts which masters hear but their peers cannot reach get no replicas, and that the reason is shown. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { specOf, TIMING, World } from "../../test/planner/planner-world.js";
+import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard, placeNewShard } from "./index.js";
 import { waitsText } from "./wait-text.js";
 

@@ -1,7 +1,7 @@
 /** Tests that the planner creates the shards of keyspaces, whatever interrupts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { specOf, World } from "../../test/planner/planner-world.js";
+import { specOf, World } from "../../test/sim/planner/planner-world.js";
 import { waitsText } from "./wait-text.js";
 
 const SHARDS = 20;

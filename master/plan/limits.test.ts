@@ -1,8 +1,8 @@
 /** Tests that the limits which operators change while the masters run also hold for moves. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/planner/balance-kit.js";
-import { World } from "../../test/planner/planner-world.js";
+import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/sim/planner/balance-kit.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import { waitsText } from "./wait-text.js";
 
 test("with a limit of one copy, balancing moves one replica at a time; without it, several", () => {

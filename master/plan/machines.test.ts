@@ -1,7 +1,7 @@
 /** Several hosts on one machine: no two replicas of a shard share a machine while another one has room. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World } from "../../test/planner/planner-world.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 
 const LONG_MS = 600_000;
 const MACHINES = 4;

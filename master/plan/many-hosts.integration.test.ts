@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { longTest } from "../../test/kit/volume.js";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 
 const HOSTS = 300;
 

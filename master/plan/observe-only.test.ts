@@ -1,7 +1,7 @@
 /** Tests masters that may only observe: they record what they see, and send no requests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 import { type PlannedAction, plan } from "./index.js";
 import { waitsText } from "./wait-text.js";
 

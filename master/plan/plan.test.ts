@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { STEP_MS, specOf, TIMING, World, WorldMaster } from "../../test/planner/planner-world.js";
+import { STEP_MS, specOf, TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import { explainShard, plan } from "./index.js";
 import { waitsText } from "./wait-text.js";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WriteRefusal } from "../../shared/types/capacity.js";
-import { World } from "../../test/planner/planner-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
 
 const DISK: WriteRefusal = { accepts: "nothing", cause: "disk", peerId: "", takesEntries: true };
 

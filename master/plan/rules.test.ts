@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { TIMING, World } from "../../test/planner/planner-world.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
 import { guardStep, type MembershipStep } from "./repair/quorum-guard.js";

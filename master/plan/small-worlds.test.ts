@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isChosen } from "../../test/kit/volume.js";
-import { World } from "../../test/planner/planner-world.js";
-import { SHARD, Watch } from "../../test/planner/small-world.js";
+import { World } from "../../test/sim/planner/planner-world.js";
+import { SHARD, Watch } from "../../test/sim/planner/small-world.js";
 
 type State = "up" | "down" | "lagging";
 const STATES: readonly State[] = ["up", "down", "lagging"];

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { specOf, TIMING, World } from "../../test/planner/planner-world.js";
+import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard } from "./index.js";
 
 const LONG_MS = 120_000;

@@ -1,7 +1,7 @@
 /** Tests a witness that was added manually: it counts and is restarted, but otherwise not changed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World } from "../../test/planner/planner-world.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard } from "./index.js";
 
 const WITNESS = 77;

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isChosen } from "../../test/kit/volume.js";
-import { specOf, TIMING, World } from "../../test/planner/planner-world.js";
+import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard } from "./index.js";
 
 function explain(world: World): string {

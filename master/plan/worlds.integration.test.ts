@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
 import { isChosen, volume } from "../../test/kit/volume.js";
-import { TIMING, World } from "../../test/planner/planner-world.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard } from "./index.js";
 import { isQuiet } from "./settled.js";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { specOf, World } from "../../test/planner/planner-world.js";
+import { specOf, World } from "../../test/sim/planner/planner-world.js";
 import { type Growth, growthOf } from "../db/index.js";
 import { shardFindings } from "./shard-views.js";
 import { splitFigures } from "./split-figures.js";

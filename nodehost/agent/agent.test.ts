@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 import { MasterAgent } from "./agent.js";
 

@@ -5,11 +5,11 @@ import { type TestContext, test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { KV, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
+import { KV, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { type IMasterClient, type MasterLink, NodeHost, type NodeHostOptions } from "../index.js";
 
 async function open(t: TestContext, master: MasterLink, rest: Partial<NodeHostOptions> = {}): Promise<NodeHost> {

@@ -36,8 +36,8 @@ import {
   encodeRegistryView,
   encodeReportReply,
 } from "../../shared/wire/index.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { SimBroker } from "../testkit/bus/sim-bus.js";
 import { NatsMasterClient } from "./nats-master-client.js";
 

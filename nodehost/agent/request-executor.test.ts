@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HostAction, HostRequest, HostResult, RequestFence } from "../../shared/types/control.js";
-import { APPS, KV, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { RequestExecutor } from "./request-executor.js";
 
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 10 };

@@ -2,7 +2,7 @@
  * Seeded random runs on the test network: lost, duplicated, reordered and late messages, crashes that lose writes, slow
  * disks and slow state machines, membership changes, snapshots, reads. Checks that reads see everything acknowledged
  * before them (R16), that no entry is applied twice or after it was reported as dropped, and that the shard works again
- * after the faults. A quick complement to the simulator in test/sim.
+ * after the faults. A quick complement to the simulator in test/sim/raft.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -8,9 +8,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sealBlock } from "../../shared/raft/block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
-import { before, changes, messageText, updateText } from "../../test/golden/view.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
+import { before, changes, messageText, updateText } from "../../test/sim/golden/view.js";
 import { ROLE_TABLE } from "./dispatch.js";
 import type { RaftRole } from "./types.js";
 

@@ -1,6 +1,6 @@
 /**
  * Interface of the Raft core: `RaftCore` has its inputs, `Output` is its single output. R1, R2, … in comments are
- * invariants (test/sim/invariants/), and P01, P02, … are known pitfalls (docs/internals/pitfalls.md).
+ * invariants (test/sim/raft/invariants/), and P01, P02, … are known pitfalls (docs/internals/pitfalls.md).
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";

@@ -1,12 +1,12 @@
 /**
- * Explores all states of small clusters (test/worlds): every order of deliveries, writes, crashes, elections and
+ * Explores all states of small clusters (test/sim/exhaustive): every order of deliveries, writes, crashes, elections and
  * membership changes.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { volume } from "../../test/kit/volume.js";
-import { explore } from "../../test/worlds/world.js";
-import { WORLDS } from "../../test/worlds/worlds.js";
+import { explore } from "../../test/sim/exhaustive/world.js";
+import { WORLDS } from "../../test/sim/exhaustive/worlds.js";
 
 /** Quick runs skip clusters with more states, because these take most of the time. */
 const STATES_MAX = volume(400, Number.POSITIVE_INFINITY);

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
-import { diskKvApp } from "../../test/hosts/disk-kv.js";
-import { KV, kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import { diskKvApp } from "../../test/sim/hosts/disk-kv.js";
+import { KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { noOpSession, type ReplicaConfig } from "../index.js";
 import {
   describeSurvivor,

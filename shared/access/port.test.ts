@@ -5,9 +5,9 @@ import { describe, type TestContext, test } from "node:test";
 import { Metadata, Server, type ServiceError, type UntypedServiceImplementation } from "@grpc/grpc-js";
 import type { CallsDuplex } from "../../nodehost/grpc/call-streams.js";
 import { bindServer } from "../../nodehost/grpc/grpc-service.js";
-import { SimApi } from "../../test/hosts/sim-api.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { HANG_MS } from "../../test/kit/wait.js";
+import { SimApi } from "../../test/sim/hosts/sim-api.js";
 import { silentLogger } from "../env/env.js";
 import { OpError } from "../errors.js";
 import {

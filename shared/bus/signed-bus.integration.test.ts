@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { TestCa } from "../../test/kit/certificates.js";
+import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { type Env, type Logger, silentLogger } from "../env/env.js";
 import type { CertificateFiles } from "../tls/index.js";
 import type { Bus, BusMessage, ControlSignatures } from "./port.js";

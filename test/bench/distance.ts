@@ -10,10 +10,10 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ObjectClient, ObjectRecord } from "../../nodehost/objects.js";
-import { Archive, Ledger, Note } from "../chaos/bulk-app.js";
-import { DISTANCE_TEST, PATIENT, prepareCopy } from "../chaos/distance.js";
 import { command, positive, read } from "../command.js";
-import { DRUMLINE, ROOT } from "../e2e/kit.js";
+import { DISTANCE_TEST, PATIENT, prepareCopy } from "../faults/processes/distance.js";
+import { Archive, Ledger, Note } from "../kit/bulk-app.js";
+import { DRUMLINE, ROOT } from "../kit/end-to-end.js";
 import { Machines } from "../kit/machines.js";
 import { tempDir } from "../kit/temp.js";
 

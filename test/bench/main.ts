@@ -32,11 +32,14 @@ const COMMANDS: ReadonlyMap<string, string> = new Map([
   ["accounts", ACCOUNTS],
   ["count", "count/main.js"],
   ["distance", "distance.js"],
+  ["master", "master/main.js"],
   ["open", "accounts/open-main.js"],
   ["overload", "overload/main.js"],
   ["paired", "accounts/paired-main.js"],
+  ["repair", "repair/main.js"],
   ["split", "split/main.js"],
   ["steady", "steady/main.js"],
+  ["storage", "storage/main.js"],
 ]);
 const PROCESSES = 3;
 const TRACED_COMMANDS = 1000;
@@ -79,6 +82,9 @@ function defined(): Command {
     .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
     .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")
     .addHelpText("after", "To measure machines that are far apart: npm run bench -- distance --help")
+    .addHelpText("after", "To measure a master with many hosts: npm run bench -- master --help")
+    .addHelpText("after", "To measure the repair of a killed host: npm run bench -- repair --help")
+    .addHelpText("after", "To measure the log, restarts and snapshot transfers: npm run bench -- storage --help")
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
     .addOption(

@@ -5,7 +5,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { oldBuild } from "../compat/old-build.js";
-import { withoutComments } from "../tidy/scan.js";
+import { withoutComments } from "../repo/scan.js";
 import type { Program } from "./system-run.js";
 
 /** Root of the checkout, seen from dist/test/bench. */

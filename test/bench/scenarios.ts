@@ -34,7 +34,7 @@ export interface Scenario {
   readonly kills?: number;
   /** Our hosts on each machine, which share the groups. */
   readonly instances?: number;
-  /** Runs the deployment of `bench:repair` instead of the plan. */
+  /** Runs the deployment of `bench -- repair` instead of the plan. */
   readonly repair?: boolean;
   /** The row runs without load. */
   readonly idle?: boolean;

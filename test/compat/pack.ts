@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { PEERS } from "./old-build.js";
 import type { Recording } from "./recording.js";
 

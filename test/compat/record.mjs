@@ -22,7 +22,7 @@ const [checkout = ".", target] = process.argv.slice(2);
 const root = resolve(checkout);
 const load = (path) => import(pathToFileURL(join(root, "dist", path)).href);
 
-/** Types of the exports in the format of test/api/api.txt, as lines. */
+/** Types of the exports in the format of test/repo/api.txt, as lines. */
 async function api() {
   const script = fileURLToPath(new URL("../../deploy/build/gen-api.mjs", import.meta.url));
   const args = [script, "--whole", join(root, "dist")];

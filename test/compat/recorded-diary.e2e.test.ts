@@ -9,7 +9,7 @@ import { connect, decodeValue, type ObjectClient, type ObjectRecord } from "../.
 import { all } from "../kit/data-model.js";
 import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { Build } from "./build.js";
 import { DIARY, type Diary, type DiaryVersion } from "./diary-app.js";
 import { newestRecording, readRecording, recordings } from "./pack.js";

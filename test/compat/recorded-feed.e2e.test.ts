@@ -11,7 +11,7 @@ import { all } from "../kit/data-model.js";
 import { Mirror } from "../kit/mirror.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { defineCart, type FeedAnswers, FeedCommands, feedFolder, STORAGES } from "./feed-recording.js";
 import { formsBelow } from "./forms.js";
 import { releases } from "./pack.js";

@@ -21,7 +21,7 @@ import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { all } from "../kit/data-model.js";
 import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { type Bank, everyValue, FUNDS } from "./bank-app.js";
 import { Build } from "./build.js";
 import { oldBuild, PEERS } from "./old-build.js";

@@ -9,7 +9,7 @@ import { connect, decodeValue, type ObjectClient, type ObjectRecord } from "../.
 import { all } from "../kit/data-model.js";
 import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { Build } from "./build.js";
 import { OFFICE, type Office } from "./office-app.js";
 import { newestRecording, readRecording, recordings } from "./pack.js";

@@ -18,7 +18,7 @@ import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { tempDir } from "../kit/temp.js";
 import { volume } from "../kit/volume.js";
 import { eventually, insist } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { BANK } from "./bank-app.js";
 import { Build } from "./build.js";
 import { DIARY } from "./diary-app.js";

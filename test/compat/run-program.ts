@@ -12,7 +12,7 @@ import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT } from "../repo/scan.js";
 import { oldBuild } from "./old-build.js";
 import { releases } from "./pack.js";
 

@@ -13,8 +13,8 @@ import {
   kvBytes,
 } from "../../nodehost/apps/index.js";
 import type { ProposeAnswer, ShardClient } from "../../shared/client/index.js";
-import type { Operation } from "../linear/history.js";
-import type { KvInput, KvOutput } from "../linear/models.js";
+import type { Operation } from "../kit/linearizability/history.js";
+import type { KvInput, KvOutput } from "../kit/linearizability/models.js";
 
 /** Pause between two rounds of a writer, because starting processes needs the processors. */
 const THINK_MS = 100;

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { exportOf, readerOf } from "../kit/archives.js";
+import { limitOf, ROOT } from "../kit/end-to-end.js";
 import { promtool, skipWithoutPromtool } from "../kit/promtool.js";
 import { eventually } from "../kit/wait.js";
-import { limitOf, ROOT } from "./kit.js";
 import { accounts, Bank } from "./kit-archive.js";
 
 /** The unit's variables and command as a shell script, with the test's directory and a free port. */

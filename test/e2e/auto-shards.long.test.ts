@@ -8,8 +8,8 @@ import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { AUTO_SPLIT_BYTES } from "../../master/plan/split/auto-shards.js";
 import { connect } from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
 
 const MODULE = `import { defineObject } from "${new URL("../../nodehost/objects.js", import.meta.url)}";
 

@@ -14,10 +14,10 @@ import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import type { Lock } from "../../examples/lock.js";
 import { connect, isRefusal, type ObjectClient } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";
-import { Cleanup } from "../chaos/cleanup.js";
-import { Links } from "../chaos/links.js";
+import { Links } from "../faults/processes/links.js";
+import { Cleanup } from "../kit/cleanup.js";
+import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 import type { Account, BankHost } from "./kit-bank-host.js";
 
 const HOSTS = [0, 1, 2];

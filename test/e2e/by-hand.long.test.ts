@@ -12,9 +12,9 @@ import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import type { Limit } from "../../deploy/cli/local/wait.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { blocksOf, linesOf, printedBy, untilPrinted } from "../pack/reader.js";
-import { DRUMLINE, limitOf, ROOT, tempDir } from "./kit.js";
-import { OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
+import { DRUMLINE, limitOf, ROOT, tempDir } from "../kit/end-to-end.js";
+import { OpenCommand, Terminals, TYPED } from "../kit/terminal.js";
+import { blocksOf, linesOf, printedBy, untilPrinted } from "./package/reader.js";
 
 const OBJECT = "The first object";
 const CLUSTER = "Masters, hosts and a repair";

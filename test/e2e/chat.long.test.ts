@@ -17,9 +17,9 @@ import type { PageStats } from "../../nodehost/objects.js";
 import { ShardRegistry } from "../../shared/client/index.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { TestCa } from "../kit/certificates.js";
+import { ROOT, tempDir } from "../kit/end-to-end.js";
 import { RawPage, webServer } from "../kit/pages.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT, tempDir } from "./kit.js";
 
 const NGINX = [...(process.env["PATH"] ?? "").split(delimiter), "/usr/sbin"]
   .map((folder) => join(folder, "nginx"))

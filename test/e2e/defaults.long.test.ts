@@ -1,7 +1,7 @@
 /**
  * The first start of a deployment with no setting at all: the first call of a new keyspace succeeds as soon as
  * `keyspace create --wait` has returned, and a second keyspace is created after a failover of the masters. Times are
- * only printed; test/system-sim/warm-up.long.test.ts checks them on virtual time.
+ * only printed; test/sim/system/warm-up.long.test.ts checks them on virtual time.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -11,9 +11,9 @@ import { statusAt } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
+import { limitOf, tempDir } from "../kit/end-to-end.js";
+import { Terminals } from "../kit/terminal.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, tempDir } from "./kit.js";
-import { Terminals } from "./kit-terminal.js";
 
 const OFTEN = { everyMs: 100 };
 const MODULE = `import { defineObject } from ${JSON.stringify(import.meta.resolve("drumline/objects"))};

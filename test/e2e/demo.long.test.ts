@@ -10,7 +10,7 @@ import { type TestContext, test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import type { Limit } from "../../deploy/cli/local/wait.js";
 import type { MasterPage } from "../../master/dashboard/index.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 
 const PROCESSES = 1 + 3 + 5;
 

@@ -12,8 +12,8 @@ import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { initFileText } from "../../shared/config/index.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
+import { MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { eventually } from "../kit/wait.js";
-import { MAIN, ROOT, tempDir } from "./kit.js";
 
 const run = promisify(execFile);
 

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { runProgram } from "../kit/child.js";
+import { MAIN, ROOT } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { MAIN, ROOT } from "./kit.js";
 
 /** No other test uses the ports from here to 11,000. */
 const FIRST_PORT = 10_000 + 40 * (process.pid % 25);

@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { type ChangeBatch, connect, type ObjectClient } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
-import { patiently } from "../chaos/objects/deployment.js";
+import { patiently } from "../faults/processes/objects/deployment.js";
 import { Mirror } from "../kit/mirror.js";
 import { Shelf, shelfRecord } from "../kit/shelves.js";
 import { tempDir } from "../kit/temp.js";

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { type TestContext, test } from "node:test";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
+import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 /** Longer than a test may take. */

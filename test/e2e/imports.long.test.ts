@@ -1,4 +1,4 @@
-/** A recovery and a correction in one process, with the manual's commands. test/chaos/imports.root.test.ts has three machines. */
+/** A recovery and a correction in one process, with the manual's commands. test/faults/processes/imports.root.test.ts has three machines. */
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -6,16 +6,16 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { connect } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
-import { Account } from "../chaos/savings-app.js";
 import { all } from "../kit/data-model.js";
 import { saveFiles } from "../kit/project.js";
 import { printed } from "../kit/recipes.js";
+import { Account } from "../kit/savings-app.js";
 import { HANG_MS } from "../kit/wait.js";
 import { Bank, PRINTED_TIME } from "./kit-archive.js";
 import { awaitIdle, checkRecovery } from "./kit-recovery.js";
 
 const UNDO = "docs/operate/bad-release.md";
-const APP = new URL("../chaos/savings-app.js", import.meta.url);
+const APP = new URL("../kit/savings-app.js", import.meta.url);
 
 test("a bank recovered from its archive equals its restored backup, also if the import is killed", async (t) => {
   const bank = Object.assign(await Bank.create(t), { app: APP });

@@ -9,7 +9,7 @@ import { type TestContext, test } from "node:test";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { oldBuild, PREVIOUS } from "../compat/old-build.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 
 interface ReadyLine {
   readonly event: string;

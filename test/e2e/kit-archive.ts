@@ -11,12 +11,12 @@ import type { Mark } from "../../deploy/cli/object/archive/format.js";
 import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { joined, readerOf } from "../kit/archives.js";
+import { DRUMLINE, limitOf } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
 import { printed } from "../kit/recipes.js";
+import { OpenCommand } from "../kit/terminal.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { DRUMLINE, limitOf } from "./kit.js";
 import { Account, ROWS_KEPT } from "./kit-archive-app.js";
-import { OpenCommand } from "./kit-terminal.js";
 
 export const GUIDE = "docs/objects/following.md";
 /** The time in the commands of the manual. */

@@ -7,7 +7,7 @@ import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
 import { CREATE_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
 import type { Limit } from "../../deploy/cli/local/wait.js";
-import { awaitStrength, type Checked, MAIN, tempDir } from "./kit.js";
+import { awaitStrength, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
 export interface ClusterPlan {
   readonly limit: Limit;

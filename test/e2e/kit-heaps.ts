@@ -7,8 +7,8 @@ import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.
 import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
 
 const MODULE = `import { collection, defineObject } from "${new URL("../../nodehost/objects.js", import.meta.url)}";
 

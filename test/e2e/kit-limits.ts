@@ -18,8 +18,8 @@ import { slotOf } from "../../shared/codec/slots.js";
 import { isOpError } from "../../shared/errors.js";
 import { type ObjectShardStatus, operationCall } from "../../shared/objects/operations.js";
 import { decodeValue } from "../../shared/objects/value.js";
+import { MAIN, tempDir } from "../kit/end-to-end.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { MAIN, tempDir } from "./kit.js";
 import { make } from "./kit-limits-app.js";
 
 const APP = "kit-limits-app";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import type { ObjectClient } from "../../nodehost/objects.js";
-import { Account } from "../chaos/savings-app.js";
 import { all } from "../kit/data-model.js";
 import { printed } from "../kit/recipes.js";
+import { Account } from "../kit/savings-app.js";
 import { eventually } from "../kit/wait.js";
 import { type Bank, GUIDE, PRINTED_TIME } from "./kit-archive.js";
 
@@ -13,7 +13,7 @@ const ORDERS = 300;
 /** The backup and the archive's mark must be made within this time. */
 const DUE_AFTER_MS = 20_000;
 
-/** A deployment of test/chaos/savings-app.ts. */
+/** A deployment of test/kit/savings-app.ts. */
 export interface Site {
   /** Kills all processes, deletes their data, and starts an empty deployment. */
   startEmpty(): Promise<void>;

@@ -6,7 +6,7 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { callUnary, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
-import { tempDir } from "./kit.js";
+import { tempDir } from "../kit/end-to-end.js";
 
 const HOST_PROGRAM = fileURLToPath(new URL("./kit-host.js", import.meta.url));
 

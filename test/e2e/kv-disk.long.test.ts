@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient } from "../../shared/client/index.js";
+import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { eventually } from "../kit/wait.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 /** Takes a snapshot of every replica and compacts its log, so that a new member needs the whole state. */

@@ -4,8 +4,8 @@ import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { runProgram } from "../kit/child.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
 
 const PROGRAM = fileURLToPath(new URL("./large-writes-program.js", import.meta.url));
 const MODULE = fileURLToPath(new URL("./large-writes-app.js", import.meta.url));

@@ -13,8 +13,8 @@ import { HostClient } from "../../shared/client/index.js";
 import { application } from "../bench/accounts/drumline-servers.js";
 import { homeOf, ROOT } from "../bench/programs.js";
 import { recordOf } from "../bench/steady/subject.js";
+import { limitOf, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, tempDir } from "./kit.js";
 
 const RELEASE = "5b8cd093";
 const OBJECTS = 100_000;

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../shared/env/real-env.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
+import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 const DOWN_AFTER_MS = 4_000;

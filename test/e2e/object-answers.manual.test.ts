@@ -12,8 +12,8 @@ import { encodeValue } from "../../nodehost/objects.js";
 import { HostClient, MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { TestCa } from "../kit/certificates.js";
+import { MAIN, tempDir } from "../kit/end-to-end.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { MAIN, tempDir } from "./kit.js";
 import { APP_MODULE, charsFor } from "./kit-limits.js";
 
 const KIB = 1024;

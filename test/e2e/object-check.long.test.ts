@@ -9,10 +9,10 @@ import { exportUrl } from "../compat/build.js";
 import { OFFICE, writeOfficeModule } from "../compat/office-app.js";
 import { readRecording, recordings, unpack } from "../compat/pack.js";
 import { BackedUp } from "../kit/backups.js";
+import { ROOT, tempDir } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
+import { Terminals } from "../kit/terminal.js";
 import { volume } from "../kit/volume.js";
-import { ROOT, tempDir } from "./kit.js";
-import { Terminals } from "./kit-terminal.js";
 
 const OBJECTS = volume(1_000, 100_000);
 const ODD_ONE = "order-777";

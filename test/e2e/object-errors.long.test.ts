@@ -13,9 +13,9 @@ import { MasterClient } from "../../shared/client/index.js";
 import { initFileText } from "../../shared/config/index.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { runProgram } from "../kit/child.js";
+import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { checkAlerts, promtool, skipWithoutPromtool } from "../kit/promtool.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const KEY = "<b>größe 17";

@@ -9,8 +9,8 @@ import { test } from "node:test";
 import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { connect, isRefusal, type ObjectDefinition } from "../../nodehost/objects.js";
 import { runProgram } from "../kit/child.js";
+import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 
 const ORIGIN = "https://shop.example";
 const ACCOUNTS = 8;

@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { limitOf, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, ROOT, tempDir } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 const run = promisify(execFile);

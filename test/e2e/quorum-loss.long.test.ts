@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
+import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 /** Long enough to kill two hosts before the masters replace the first one. */

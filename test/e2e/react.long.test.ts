@@ -11,9 +11,9 @@ import { build } from "esbuild";
 import { renderToString } from "react-dom/server";
 import { open } from "../../deploy/server/index.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
+import { ROOT, tempDir } from "../kit/end-to-end.js";
 import { listening } from "../kit/pages.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT, tempDir } from "./kit.js";
 import { APPS } from "./react-page.js";
 import { Note, Room, Team } from "./react-room.js";
 

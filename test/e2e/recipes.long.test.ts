@@ -1,6 +1,6 @@
 /**
  * Runs the recipes for a copy off the machines, for undoing a mistake and for reports as the manual prints them, on the
- * shop example in one process. The copy from Kubernetes runs in test/chaos/kubernetes.root.test.ts.
+ * shop example in one process. The copy from Kubernetes runs in test/faults/processes/kubernetes.root.test.ts.
  */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
@@ -24,10 +24,10 @@ import { Order, Stock } from "../../examples/shop/objects.js";
 import { PaymentsStandIn } from "../../examples/shop/payments-stand-in.js";
 import { skipWithoutRclone, startBucket } from "../kit/bucket.js";
 import { all } from "../kit/data-model.js";
+import { DRUMLINE, ROOT } from "../kit/end-to-end.js";
 import { createProject } from "../kit/project.js";
 import { printed } from "../kit/recipes.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { DRUMLINE, ROOT } from "./kit.js";
 
 const BACKUPS = "docs/operate/backups.md";
 const RECOVERY = "docs/operate/recovery.md";

@@ -9,9 +9,9 @@ import { KvClient } from "../../nodehost/kv.js";
 import { connect } from "../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { checkAlerts, skipWithoutPromtool } from "../kit/promtool.js";
 import { noSmallDisk, SmallDisk } from "../kit/small-disk.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
 import { Box } from "./large-writes-app.js";
 
 const MODULE = fileURLToPath(new URL("./large-writes-app.js", import.meta.url));

@@ -17,8 +17,8 @@ import { connect, type ObjectClient } from "../../nodehost/objects.js";
 import { isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { exportUrl } from "../compat/build.js";
+import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 import { account, accountsNamed, byRegion, findAll, Orders } from "./kit-ledger.js";
 import type { Charge, LedgerVersion } from "./kit-ledger-app.js";
 

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { DRUMLINE, limitOf } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
+import { type Answer, type OpenCommand, Terminals } from "../kit/terminal.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { blocksOf, linesOf } from "../pack/reader.js";
-import { DRUMLINE, limitOf } from "./kit.js";
-import { type Answer, type OpenCommand, Terminals } from "./kit-terminal.js";
+import { blocksOf, linesOf } from "./package/reader.js";
 
 const PAGE = "docs/operate/releasing.md";
 const VERSION_1 = `

@@ -14,12 +14,12 @@ import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
 import { errorText } from "../../shared/errors.js";
 import { callFor, throughput } from "../bench/workload/calls.js";
-import { missing } from "../chaos/needs.js";
 import { exportUrl } from "../compat/build.js";
 import { oldBuild, PREVIOUS } from "../compat/old-build.js";
 import { runProgram } from "../kit/child.js";
+import { ROOT, tempDir } from "../kit/end-to-end.js";
+import { missing } from "../kit/needs.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { ROOT, tempDir } from "./kit.js";
 
 const OPTIONS = {
   skip: process.platform === "linux" ? missing("nats-server") : "needs several loopback addresses",

@@ -15,10 +15,10 @@ import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.
 import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
 import { Writers } from "../compat/writers.js";
+import { awaitStrength, limitOf, MAIN } from "../kit/end-to-end.js";
+import { checkLinearizable } from "../kit/linearizability/checker.js";
+import { kvModel } from "../kit/linearizability/models.js";
 import { volume } from "../kit/volume.js";
-import { checkLinearizable } from "../linear/checker.js";
-import { kvModel } from "../linear/models.js";
-import { awaitStrength, limitOf, MAIN } from "./kit.js";
 
 /** A row of `host list --json`. */
 interface Host {

@@ -10,8 +10,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { limitOf, ROOT, tempDir } from "./kit.js";
-import { type OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
+import { limitOf, ROOT, tempDir } from "../kit/end-to-end.js";
+import { type OpenCommand, Terminals, TYPED } from "../kit/terminal.js";
 
 interface Shards {
   readonly shards: readonly {

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
+import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
-import { limitOf, MAIN, tempDir } from "./kit.js";
 
 test("with --session-timeout an unused session expires, and withSession opens another", async (t) => {
   const limit = limitOf(t);

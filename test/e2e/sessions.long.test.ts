@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { ShardClient } from "../../shared/client/index.js";
-import { awaitStrength, limitOf } from "./kit.js";
+import { awaitStrength, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
 
 const SHARD = 1;

@@ -15,8 +15,8 @@ import { PaymentsStandIn } from "../../examples/shop/payments-stand-in.js";
 import { connect, isRefusal, type ObjectClient } from "../../nodehost/objects.js";
 import { HOSTS, MixedDeployment } from "../compat/deployment.js";
 import { all } from "../kit/data-model.js";
+import { limitOf, MAIN, ROOT } from "../kit/end-to-end.js";
 import { createProject, saveFiles } from "../kit/project.js";
-import { limitOf, MAIN, ROOT } from "./kit.js";
 import { Rogue, type RogueEffect } from "./kit-rogue-app.js";
 
 /** Almost the longest time for which a call is repeated, so that no outcome is unknown. */

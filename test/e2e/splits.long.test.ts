@@ -15,10 +15,10 @@ import { MasterClient } from "../../shared/client/index.js";
 import { oldBuild } from "../compat/old-build.js";
 import { runCaptured } from "../kit/backups.js";
 import { all } from "../kit/data-model.js";
+import { generator } from "../kit/linearizability/generate.js";
 import { collect } from "../kit/pages.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { generator } from "../linear/generate.js";
 import type { Account } from "./kit-split-app.js";
 
 const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.meta.url));

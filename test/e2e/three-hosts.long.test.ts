@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
+import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
 
 const SHARDS = [1, 2];

@@ -7,15 +7,15 @@ import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { connect } from "../../nodehost/objects.js";
-import { patiently } from "../chaos/objects/deployment.js";
 import { exportUrl } from "../compat/build.js";
 import { oldBuild } from "../compat/old-build.js";
+import { patiently } from "../faults/processes/objects/deployment.js";
 import { runCaptured } from "../kit/backups.js";
+import { MAIN } from "../kit/end-to-end.js";
 import { Mirror } from "../kit/mirror.js";
 import { Shelf } from "../kit/shelves.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
-import { MAIN } from "./kit.js";
 
 const SHELVES = fileURLToPath(new URL("../kit/shelves.js", import.meta.url));
 const REASON = /the change log needs feature level 7: install version 0\.7/;

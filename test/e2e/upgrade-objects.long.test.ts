@@ -16,7 +16,7 @@ import { DeskWorker } from "../compat/desk-worker.js";
 import { canRunOffice, OFFICE } from "../compat/office-app.js";
 import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
-import { limitOf, MAIN } from "./kit.js";
+import { limitOf, MAIN } from "../kit/end-to-end.js";
 
 /** Pause between two payments of a payer, because starting processes needs the processors. */
 const THINK_MS = 100;

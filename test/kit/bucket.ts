@@ -3,8 +3,8 @@ import { spawn, spawnSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { OpenCommand } from "../e2e/kit-terminal.js";
 import { tempDir } from "./temp.js";
+import { OpenCommand } from "./terminal.js";
 import { eventually } from "./wait.js";
 
 export interface Bucket {

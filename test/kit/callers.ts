@@ -1,9 +1,9 @@
-/** Clients that call the objects of test/chaos/ledger-app.ts all the time, and check that no call is lost or repeated. */
+/** Clients that call the objects of test/kit/ledger-app.ts all the time, and check that no call is lost or repeated. */
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { connect } from "../../shared/client/objects/index.js";
 import { isOpError, type OpError } from "../../shared/errors.js";
-import type { Ledger } from "../chaos/ledger-app.js";
+import type { Ledger } from "./ledger-app.js";
 import { eventually } from "./wait.js";
 
 const KEYS = Array.from({ length: 16 }, (_, i) => `key-${i}`);

@@ -1,5 +1,5 @@
 /**
- * Machines that run `drumline serve` with the objects of test/chaos/ledger-app.ts, each in a network namespace of its
+ * Machines that run `drumline serve` with the objects of test/kit/ledger-app.ts, each in a network namespace of its
  * own. The test's process is on their network too, and is the client. For tests named x.root.test.ts:
  *
  *   test("…", MACHINE_TEST, (t) =>
@@ -19,12 +19,12 @@ import type { TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { MasterClient } from "../../shared/client/index.js";
 import { connect } from "../../shared/client/objects/index.js";
-import { Cleanup } from "../chaos/cleanup.js";
-import { Machine } from "../chaos/machines.js";
-import { CLIENT, Namespaces } from "../chaos/namespaces.js";
-import { missing } from "../chaos/needs.js";
-import type { Link } from "../chaos/shapers.js";
-import { ROOT } from "../e2e/kit.js";
+import { Cleanup } from "./cleanup.js";
+import { ROOT } from "./end-to-end.js";
+import { missing } from "./needs.js";
+import { Machine } from "./network/machines.js";
+import { CLIENT, Namespaces } from "./network/namespaces.js";
+import type { Link } from "./network/shapers.js";
 import { tempDir } from "./temp.js";
 import { HANG_MS } from "./wait.js";
 
@@ -38,7 +38,7 @@ export interface MachinesOptions {
   readonly count?: number;
   /** The label `zone` of each machine, in place of `count`. */
   readonly zones?: readonly string[];
-  /** A module of test/chaos. Default "ledger-app". */
+  /** A module of test/kit. Default "ledger-app". */
   readonly app?: string;
   /** The beginning of drumline.yaml. */
   readonly settings?: string;
@@ -70,7 +70,7 @@ export class Machines {
     this.b = this.machine(1);
     this.c = this.machine(2);
     for (const [at, zone] of zones.entries()) this.machine(at).wrap("env", `DRUMLINE_LABELS=zone=${zone}`);
-    const module = JSON.stringify(pathToFileURL(join(ROOT, `dist/test/chaos/${app}.js`)));
+    const module = JSON.stringify(pathToFileURL(join(ROOT, `dist/test/kit/${app}.js`)));
     for (const { dir } of this.all) writeFileSync(join(dir, "app.mjs"), `export * from ${module};\n`);
     writeFileSync(join(this.a.dir, "drumline.yaml"), settings);
     const file = (name: string): string => join(this.a.dir, "certs", "admin", name);

@@ -20,7 +20,7 @@ import { decodeValue, encodeValue } from "../../shared/objects/value.js";
 import type { NextStep } from "../../shared/sliced.js";
 import { ONLY_DELETES } from "../../shared/types/capacity.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
-import { VirtualWorld } from "../hosts/virtual-world.js";
+import { VirtualWorld } from "./virtual-world.js";
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1);
 const WATCH_POLL_MS = 100;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ROOT } from "../e2e/kit.js";
+import { ROOT } from "./end-to-end.js";
 
 /** The one block of code on a page that contains `text`. */
 export function printed(page: string, text: string): string {

@@ -2,8 +2,8 @@
 import { closeSync, mkdirSync, openSync, rmSync, statSync, truncateSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { Cleanup, command } from "../chaos/cleanup.js";
-import { missing } from "../chaos/needs.js";
+import { Cleanup, command } from "./cleanup.js";
+import { missing } from "./needs.js";
 import { tempDir } from "./temp.js";
 
 export type DiskKind = "ext4" | "btrfs" | "tmpfs";

@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.js";
 
 const UNDER_LOAD = {
-  tests: ["test/system-sim/load.test.ts"],
+  tests: ["test/sim/system/load.integration.test.ts"],
   unseen: "only the load scenarios of the system simulator stress the real client",
 } as const;
 

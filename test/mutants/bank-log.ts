@@ -82,7 +82,7 @@ export const LOG: readonly Mutant[] = [
     find: "  await appendDurably(ports, firstUpdate(spec, ports));\n",
     replace: "  appendDurably(ports, firstUpdate(spec, ports)).catch(() => {});\n",
     invariant: "a replica starts before the record of its first start is durable",
-    tests: ["nodehost/api/storage-faults.test.ts"],
+    tests: ["nodehost/api/storage-faults.integration.test.ts"],
   },
   {
     id: "disk-held-entry-replayed",
@@ -128,7 +128,7 @@ export const LOG: readonly Mutant[] = [
     find: 'watch.during("opening a segment", files.open(path, { durable: true }))',
     replace: 'watch.during("opening a segment", files.open(path, {}))',
     invariant: "appends are acknowledged when the page cache has them (P08, P45)",
-    tests: ["test/storage/power-sweep.test.ts"],
+    tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
   {
     id: "segment-name-not-synced",
@@ -136,7 +136,7 @@ export const LOG: readonly Mutant[] = [
     find: '      await watch.during("syncing the directory", files.syncDirectory(walDir));\n    } catch',
     replace: "    } catch",
     invariant: "a new segment is used before its name is durable",
-    tests: ["test/storage/power-sweep.test.ts"],
+    tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
   {
     id: "log-acknowledged-early",
@@ -144,7 +144,7 @@ export const LOG: readonly Mutant[] = [
     find: "    await segment.handle?.write(bytes, this.#offset);",
     replace: "    void segment.handle?.write(bytes, this.#offset);",
     invariant: "an append is acknowledged before its write settled (P08)",
-    tests: ["test/storage/power-sweep.test.ts"],
+    tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
   {
     id: "snapshot-not-synced",
@@ -152,7 +152,7 @@ export const LOG: readonly Mutant[] = [
     find: "await file.replaceStart(newHeader);\n        await file.sync();\n",
     replace: "await file.replaceStart(newHeader);\n",
     invariant: "a snapshot is recorded before its bytes are durable (P30)",
-    tests: ["test/storage/power-sweep.test.ts"],
+    tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
   {
     id: "truncated-block-moved",

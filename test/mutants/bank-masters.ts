@@ -16,7 +16,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "need === undefined || (need.peakBytes === 0 &&",
     replace: 'need === undefined || resource.name === "heap" || (need.peakBytes === 0 &&',
     invariant: "a repair takes a host above its heap (M14)",
-    tests: ["test/system-sim/heaps.test.ts"],
+    tests: ["test/sim/system/heaps.integration.test.ts"],
   },
   {
     id: "copies-not-counted",
@@ -128,7 +128,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const OBSERVE_PART = 0.5;",
     replace: "const OBSERVE_PART = 1.5;",
     invariant: "half of the hosts are silent, and repairs continue",
-    tests: ["master/plan/named.integration.test.ts"],
+    tests: ["master/plan/typical-failures.integration.test.ts"],
   },
   {
     id: "spare-votes-beside-dead-master",
@@ -144,7 +144,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'step !== undefined && this.#whyNot() === ""',
     replace: "step !== undefined",
     invariant: "a master without data is replaced although the scheduler is paused (M10)",
-    tests: ["test/system-sim/empty-master.test.ts"],
+    tests: ["test/sim/system/empty-master.integration.test.ts"],
   },
   {
     id: "silent-master-taken-for-empty",
@@ -289,7 +289,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (hasMembers) return ANY_HOST;",
     replace: "",
     invariant: "a silent host may return with a version that skips entries",
-    tests: ["test/system-sim/versions.test.ts"],
+    tests: ["test/sim/system/versions.integration.test.ts"],
   },
   {
     id: "stalled-leader-stays",
@@ -297,7 +297,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (successors.length === 0) return;",
     replace: "if (successors.length >= 0) return;",
     invariant: "a leader whose update hangs goes on leading (M12)",
-    tests: ["test/system-sim/sick-host.test.ts"],
+    tests: ["test/sim/system/sick-host.integration.test.ts"],
   },
   {
     id: "stalled-restart-costs-quorum",
@@ -305,7 +305,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (facts.margin < (live ? 1 : 0)) {",
     replace: "if (facts.margin < 0) {",
     invariant: "a stalled replica that the quorum needs is restarted (M12)",
-    tests: ["test/system-sim/sick-host.test.ts"],
+    tests: ["test/sim/system/sick-host.integration.test.ts"],
   },
   {
     id: "stalled-at-half-a-batch",
@@ -313,7 +313,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "progress.applied >= this.#lastIndex",
     replace: "progress.applied > this.#applied",
     invariant: "a replica is blamed for a command that hangs on all",
-    tests: ["test/hosts/sick-host.test.ts"],
+    tests: ["test/sim/hosts/sick-host.integration.test.ts"],
   },
   {
     id: "recover-gives-up-running-member",
@@ -321,7 +321,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "m.runs && !givenUp.has(m.hostId)",
     replace: "m.runs && givenUp.has(m.hostId)",
     invariant: "recover gives up a member that is silent on the bus, but answers (M11)",
-    tests: ["test/system-sim/silent-hosts.test.ts"],
+    tests: ["test/sim/system/silent-hosts.integration.test.ts"],
   },
   {
     id: "silent-host-asked-only-directly",
@@ -329,7 +329,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const RELAYS_MAX = 3;",
     replace: "const RELAYS_MAX = 0;",
     invariant: "one cut link makes masters call a quorum lost (M11)",
-    tests: ["test/system-sim/silent-hosts.test.ts"],
+    tests: ["test/sim/system/silent-hosts.integration.test.ts"],
   },
   {
     id: "published-parent-thaws",
@@ -337,7 +337,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'if (split.stage === "aborted") return undo(',
     replace: 'if (split.stage !== "preparing") return undo(',
     invariant: "a parent takes commands again although its children have its slots (M13)",
-    tests: ["test/system-sim/splits.test.ts"],
+    tests: ["test/sim/system/splits.integration.test.ts"],
   },
   {
     id: "published-without-voter",
@@ -345,7 +345,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "const needed = missing.find(({ votes }) => votes);",
     replace: "if (missing.length <= 2) return publish(running);\n  const needed = missing[0];",
     invariant: "a child gets its slots while one of its voters has no replica (M13)",
-    tests: ["test/system-sim/splits.test.ts"],
+    tests: ["test/sim/system/splits.integration.test.ts"],
   },
   {
     id: "ended-split-not-aborted",
@@ -353,7 +353,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'split.stage === "preparing") abortSplit(',
     replace: 'split.stage === "undone") abortSplit(',
     invariant: "a parent stays frozen after the operation of its split has ended (V9)",
-    tests: ["test/system-sim/splits.test.ts"],
+    tests: ["test/sim/system/splits.integration.test.ts"],
   },
   {
     id: "silent-machines-have-no-vote",
@@ -361,7 +361,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "countVotes([...silent, ",
     replace: "countVotes([...silent.slice(0, 0), ",
     invariant: "the masters take the time from the first machine that is up (T1)",
-    tests: ["test/system-sim/wrong-clocks.test.ts"],
+    tests: ["test/sim/system/wrong-clocks.integration.test.ts"],
   },
   {
     id: "shard-trusts-own-clock",
@@ -369,7 +369,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "machines === 1 && heard.includes(own)",
     replace: "machines >= 1 && heard.includes(own)",
     invariant: "without the masters, a shard takes the time from the clock of its runner (T1)",
-    tests: ["test/system-sim/wrong-clocks.test.ts"],
+    tests: ["test/sim/system/wrong-clocks.integration.test.ts"],
   },
   {
     id: "later-clock-counts",
@@ -377,7 +377,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "[(values.length - 1) >> 1]",
     replace: "[values.length >> 1]",
     invariant: "of two clocks the later one counts (T1)",
-    tests: ["test/system-sim/wrong-clocks.test.ts"],
+    tests: ["test/sim/system/wrong-clocks.integration.test.ts"],
   },
   {
     id: "bad-release-moves-replicas",
@@ -385,7 +385,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "  if (some.length < 2) return false;",
     replace: "  if (some.length >= 0) return false;",
     invariant: "replicas move while every host crashes alike",
-    tests: ["master/plan/lasting.integration.test.ts"],
+    tests: ["master/plan/permanent-faults.integration.test.ts"],
   },
   {
     id: "crashes-spread",
@@ -393,7 +393,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "return crashed.size > 1 ?",
     replace: "return crashed.size > 100 ?",
     invariant: "a shard takes its crashes to one host after the other",
-    tests: ["master/plan/lasting.integration.test.ts"],
+    tests: ["master/plan/permanent-faults.integration.test.ts"],
   },
   {
     id: "outage-never-ends",
@@ -401,7 +401,7 @@ export const MASTERS: readonly Mutant[] = [
     find: " && nowMs - this.#largeAtMs < downMs)",
     replace: " && downMs > 0)",
     invariant: "one dead host keeps a large outage open (V11)",
-    tests: ["master/plan/lasting.integration.test.ts"],
+    tests: ["master/plan/permanent-faults.integration.test.ts"],
   },
   {
     id: "overload-replaces-follower",
@@ -409,7 +409,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "?.load.overload !== undefined;",
     replace: "?.load.overload?.busyPercent === -1;",
     invariant: "a follower is replaced because it is slow under overload (M18)",
-    tests: ["test/system-sim/overload-repair.test.ts"],
+    tests: ["test/sim/system/overload-repair.integration.test.ts"],
   },
   {
     id: "leaders-do-not-return",
@@ -417,6 +417,6 @@ export const MASTERS: readonly Mutant[] = [
     find: "const RETURN_MS = 300_000;",
     replace: "const RETURN_MS = 0;",
     invariant: "a host leads nothing for minutes after an orderly restart (M19)",
-    tests: ["test/system-sim/leader-return.test.ts"],
+    tests: ["test/sim/system/leader-return.integration.test.ts"],
   },
 ];

@@ -32,7 +32,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     replace: "return 1;",
     invariant: "a restarted replica reuses request keys, and results are mixed up (P57)",
     unseen: "an entry of an earlier start would have to be applied while a request with its number is open",
-    tests: ["nodehost/api/second-life.test.ts"],
+    tests: ["nodehost/api/replica-restart.integration.test.ts"],
   },
   {
     id: "settled-twice",
@@ -296,7 +296,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     replace: 'typeof value === "object" && part?.original === original',
     invariant: "an object that takes the place of undefined is acknowledged and not stored",
     quick: true,
-    tests: ["test/drafts/drafts.smoke.test.ts"],
+    tests: ["nodehost/objects/state/draft-programs.test.ts"],
   },
   {
     id: "backup-ignores-broken-hold",

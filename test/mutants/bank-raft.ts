@@ -193,7 +193,7 @@ export const RAFT: readonly Mutant[] = [
     find: "    this.#asked.set(sequence, { requests: this.#queue, startedMs: nowMs });\n",
     replace: "    this.#asked.set(sequence, { requests: this.#queue, startedMs: nowMs });\n    this.freshMs = nowMs;\n",
     invariant: "a replica that is cut off answers reads with `maxAgeMs` for ever",
-    tests: ["nodehost/api/read-age.test.ts"],
+    tests: ["nodehost/api/read-age.integration.test.ts"],
   },
   {
     id: "two-changes-in-flight",
@@ -350,7 +350,7 @@ export const RAFT: readonly Mutant[] = [
     replace: "",
     invariant: "a replica that learned that it is removed or superseded starts again after a restart",
     unseen: "a restarted replica is notified again, and its messages do not count",
-    tests: ["nodehost/api/fenced-replica.test.ts"],
+    tests: ["nodehost/api/fenced-replica.integration.test.ts"],
   },
   {
     id: "read-answered-at-commit",
@@ -358,7 +358,7 @@ export const RAFT: readonly Mutant[] = [
     find: "    reads.release(applied);",
     replace: "    reads.release(Number.MAX_SAFE_INTEGER);",
     invariant: "a read is answered when its index is committed, before it is applied (P05)",
-    tests: ["nodehost/api/order-rules.test.ts"],
+    tests: ["nodehost/api/order-rules.integration.test.ts"],
   },
   {
     id: "read-released-early",
@@ -492,7 +492,7 @@ export const RAFT: readonly Mutant[] = [
     find: "if (this.#options.ports.peers.isUnproven(shardId, replicaId)) {",
     replace: "if (shardId < 0) {",
     invariant: "a replica with an empty directory takes part before any member has confirmed that it is new (P49)",
-    tests: ["nodehost/api/identity.test.ts"],
+    tests: ["nodehost/api/identity.integration.test.ts"],
   },
   {
     id: "watch-from-old-state",
@@ -507,6 +507,6 @@ export const RAFT: readonly Mutant[] = [
     find: "return isIsolated || isCutOffFromLeader ?",
     replace: "return isIsolated && isCutOffFromLeader ?",
     invariant: "a host that is cut off from its leaders becomes ready, so a rollout costs its shards their quorum",
-    tests: ["nodehost/api/readiness-peers.test.ts"],
+    tests: ["nodehost/api/readiness-peers.integration.test.ts"],
   },
 ];

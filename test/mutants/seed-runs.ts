@@ -2,15 +2,15 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type ChildOptions, runProgram } from "../kit/child.js";
-import type { SeedLine } from "../kit/seeds/cluster-command.js";
 import { GATE_SEEDS } from "../kit/volume.js";
+import type { SeedLine } from "../sim/seeds/cluster-command.js";
 import type { Mutant, Simulator } from "./mutant.js";
 
 export const PROGRAMS: Readonly<Record<Simulator, string>> = {
-  simulation: "test/sim/worker.js",
-  hosts: "test/hosts/main.js",
-  objects: "test/hosts/objects-main.js",
-  system: "test/system-sim/main.js",
+  simulation: "test/sim/raft/worker.js",
+  hosts: "test/sim/hosts/main.js",
+  objects: "test/sim/hosts/objects-main.js",
+  system: "test/sim/system/main.js",
 };
 
 export const CORE_STEPS = 5_000;
@@ -65,7 +65,9 @@ export function firstFailure(run: SeedRun, folder: string, options: ChildOptions
 }
 
 async function runCore(run: SeedRun, folder: string, options: ChildOptions): Promise<FailedSeed | undefined> {
-  const jobs: typeof import("../sim/jobs.js") = await import(pathToFileURL(join(folder, "test/sim/jobs.js")).href);
+  const jobs: typeof import("../sim/raft/jobs.js") = await import(
+    pathToFileURL(join(folder, "test/sim/raft/jobs.js")).href
+  );
   const { first: firstSeed, count: seeds, steps = CORE_STEPS } = run;
   const stalled = new AbortController();
   const signal = AbortSignal.any([stalled.signal, ...(options.signal ? [options.signal] : [])]);

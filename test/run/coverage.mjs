@@ -23,7 +23,7 @@ const EXCLUDED = ["**/*.test.ts", "**/test-*.ts", "**/suite*.ts"];
 /** The unit tests of the folders, without those that run the same branches thousands of times. */
 function testFiles() {
   const slow = /(worlds|snapshot-crash)\.integration\.test\.ts$/;
-  return listFiles(["nodehost/raft", "nodehost/rsm", "test/golden"], ".test.ts")
+  return listFiles(["nodehost/raft", "nodehost/rsm", "test/sim/golden"], ".test.ts")
     .filter((path) => !slow.test(path))
     .map((path) => `dist/${path.replace(/ts$/, "js")}`);
 }
@@ -34,7 +34,7 @@ export async function coverage(args) {
   rmSync(raw, { recursive: true, force: true });
   mkdirSync(raw, { recursive: true });
   await run(["test/run/group.mjs", "--at-once=2", ...testFiles()], raw);
-  await run(["dist/test/sim/main.js", "--seeds", values.seeds, "--steps", "3000"], raw);
+  await run(["dist/test/sim/raft/main.js", "--seeds", values.seeds, "--steps", "3000"], raw);
   return show(await coverageMap(raw));
 }
 

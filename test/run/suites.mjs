@@ -1,8 +1,8 @@
 /**
- * Assigns each test file to a suite, by its suffix or else by its folder. docs/internals/testing.md describes the suites.
+ * Assigns each test file to a suite, by its suffix. docs/internals/testing.md describes the suites.
  *
- *   unit         x.test.ts, and x.smoke.test.ts: the samples of slower tests that `npm test` runs too
- *   integration  x.integration.test.ts, and x.test.ts in `INTEGRATION_FOLDERS`
+ *   unit         x.test.ts
+ *   integration  x.integration.test.ts
  *   e2e          x.e2e.test.ts
  *   long         x.long.test.ts, x.root.test.ts and x.registry.test.ts; with `--manual`, only x.manual.test.ts
  */
@@ -11,7 +11,6 @@ import { join } from "node:path";
 import { listFiles, root } from "../../deploy/build/build.mjs";
 
 const SUITE_OF_SUFFIX = {
-  smoke: "unit",
   integration: "integration",
   e2e: "e2e",
   long: "long",
@@ -29,11 +28,8 @@ const SCRIPTS = {
   check: ["unit", "integration", "e2e"],
 };
 
-/** Nearly all tests in these folders start hosts or a simulator. */
-const INTEGRATION_FOLDERS = /^(deploy\/server|examples|master\/api|nodehost\/api|test)\//;
-
 /** These tests run on virtual time, so other files cannot disturb them. They take longest, and therefore start first. */
-const SIMULATED_FOLDERS = /^(master\/plan|nodehost\/raft|test\/(hosts|linear|mutants|sim|system-sim))\//;
+const SIMULATED_FOLDERS = /^(master\/plan|nodehost\/raft|test\/(kit\/linearizability|mutants|sim))\//;
 
 /**
  * The files of each of these folders share one process, because loading and optimizing the same code for each file would
@@ -80,7 +76,7 @@ export function planOf(script, { words = [], major = 24, extended = false, manua
 }
 
 function suiteOf(path) {
-  return SUITE_OF_SUFFIX[suffixOf(path)] ?? (INTEGRATION_FOLDERS.test(path) ? "integration" : "unit");
+  return SUITE_OF_SUFFIX[suffixOf(path)] ?? "unit";
 }
 
 /** Real processes have real deadlines, which they would miss if other files took the cores. */

@@ -4,7 +4,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { ROOT } from "../../../test/tidy/scan.js";
+import { ROOT } from "../../../test/repo/scan.js";
 import { checkModule } from "./check-module.js";
 
 test("a module is read again after each change, also in the files that it imports", async () => {

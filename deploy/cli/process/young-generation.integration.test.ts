@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { ROOT } from "../../../test/tidy/scan.js";
+import { ROOT } from "../../../test/repo/scan.js";
 
 const MIB = 2 ** 20;
 const COMMAND = join(ROOT, "deploy", "drumline.cjs");

@@ -11,8 +11,8 @@ import { type NodeHost, OpError } from "../../../nodehost/index.js";
 import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../../nodehost/objects.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { operationCall } from "../../../shared/objects/operations.js";
-import { LATE_MS, SHARDS, SimObjects } from "../../../test/hosts/sim-objects.js";
 import { seedsOf } from "../../../test/kit/volume.js";
+import { LATE_MS, SHARDS, SimObjects } from "../../../test/sim/hosts/sim-objects.js";
 import { type CutPort, cutKeyspace } from "./keyspace-cut.js";
 
 const KEYS = ["0", "1", "4", "5"];

@@ -1,4 +1,4 @@
-/** Tests the decision to replace a master that waits with an empty directory. test/system-sim runs the steps. */
+/** Tests the decision to replace a master that waits with an empty directory. test/sim/system runs the steps. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo } from "../../../shared/types/control.js";

@@ -9,7 +9,7 @@ import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
 import { isOpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { VERSION } from "../../../shared/version.js";
-import { SimCluster } from "../../../test/hosts/sim-cluster.js";
+import { SimCluster } from "../../../test/sim/hosts/sim-cluster.js";
 import { MasterState } from "../../db/index.js";
 import { deriveTiming } from "../../detect/index.js";
 import { Master } from "../master.js";

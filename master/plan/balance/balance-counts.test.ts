@@ -1,8 +1,8 @@
 /** Balancing in deployments whose keyspaces have grown: retired shards, and one shard for each host. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { counts, join, leaders, many, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { specOf, World } from "../../../test/planner/planner-world.js";
+import { counts, join, leaders, many, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 
 const RETIRED = 11;
 

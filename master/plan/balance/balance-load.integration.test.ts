@@ -1,9 +1,9 @@
 /** Tests balancing by non-voting members, disks and CPU load, and that it terminates. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { apart, join, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { apart, join, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import { thrashOf } from "../index.js";
 
 function stored(world: World): Map<string, number> {

@@ -11,9 +11,9 @@ import {
   moves,
   quiet,
   settled,
-} from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+} from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { waitsText } from "../wait-text.js";
 
 test("new hosts get their share: no unnecessary move, no shard twice, then ten rounds without a move", () => {

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/kit/fast-check.js";
 import { volume } from "../../../test/kit/volume.js";
-import { apart, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { apart, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 
 /** CPU load on the leader's host for each write per second, in percent of a core. */
 const EACH = 0.01;

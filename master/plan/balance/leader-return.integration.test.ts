@@ -1,9 +1,9 @@
 /** Tests which hosts get leaders without waiting for a calm cluster, and what still holds them back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { apart, leaders, many } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { apart, leaders, many } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 
 /** Ordinary balancing never starts in these worlds. */

@@ -1,8 +1,8 @@
 /** Tests slow hosts in the small world: their leaders move to faster hosts, and return when they have recovered. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import { explainSlowHosts } from "../index.js";
 import { waitsText } from "../wait-text.js";
 

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
-import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { orderLeader, orderMove } from "../index.js";
 import { waitsText } from "../wait-text.js";
 

@@ -1,9 +1,9 @@
 /** Tests shards with the rule `balance=off`, which a program of the operator's places, in the small world. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { join, LONG_MS, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import { orderMove, rulesProblem } from "../index.js";
 
 const OWN = { placement: ["balance=off"] };

@@ -1,9 +1,9 @@
 /** Tests in the small world which placements of a planner module the masters follow, and when. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { join, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { join, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { orderLeader, orderMove, plan } from "../index.js";
 import { waitsText } from "../wait-text.js";

@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG, WorldHost } from "../../../test/planner/planner-data-plane.js";
-import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { CONFIG, WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
+import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard, placeChange } from "../index.js";
 import { waitsText } from "../wait-text.js";
 import { parseRules, rulesProblem } from "./placement-rules.js";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keptFreeBytes } from "../../../shared/types/disk-state.js";
-import { drawOptions } from "../../../test/system-sim/options.js";
-import { SystemRun } from "../../../test/system-sim/seeded-run.js";
-import { showDisk } from "../../../test/system-sim/sizes.js";
+import { drawOptions } from "../../../test/sim/system/options.js";
+import { SystemRun } from "../../../test/sim/system/seeded-run.js";
+import { showDisk } from "../../../test/sim/system/sizes.js";
 import { orderMove } from "../index.js";
 
 const MB = 1_000_000;

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { atOnce } from "../../../shared/sliced.js";
-import { join, many, moves } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { STEP_MS, specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { join, many, moves } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { forecastDrain, orderMove, roomNotes } from "../index.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostFromWire } from "../../../shared/client/masters/index.js";
-import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { hostList } from "../../views/views.js";
 import { placeNewShard } from "../index.js";
 

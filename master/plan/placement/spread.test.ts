@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { atOnce } from "../../../shared/sliced.js";
-import { join, LONG_MS, many } from "../../../test/planner/balance-kit.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";
 import { forecastDrain, SpreadWatch } from "../index.js";
 

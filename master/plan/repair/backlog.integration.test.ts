@@ -1,8 +1,8 @@
 /** Tests that many small shards move together, and that the shards which wait meanwhile cost no work. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { join, many, settled } from "../../../test/planner/balance-kit.js";
-import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
+import { join, many, settled } from "../../../test/sim/planner/balance-kit.js";
+import { STEP_MS, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { DEFAULT_LIMITS } from "../../db/index.js";
 
 const MIB = 1024 * 1024;

@@ -1,8 +1,8 @@
 /** Tests how long the masters wait for a new replica that gets its data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG, TIMING } from "../../../test/planner/planner-data-plane.js";
-import { World } from "../../../test/planner/planner-world.js";
+import { CONFIG, TIMING } from "../../../test/sim/planner/planner-data-plane.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard } from "../index.js";
 
 test("a copy that takes long is not given up as long as it makes progress", () => {

@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isChosen } from "../../../test/kit/volume.js";
-import { LONG_MS, settled } from "../../../test/planner/balance-kit.js";
-import { STEP_MS, specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
+import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type ShardSpec, targetOf } from "../../db/index.js";
 import { explainShard, orderRestore, shardLoss } from "../index.js";
 import { stepsFor } from "./repair.js";

@@ -1,8 +1,8 @@
 /** What `status` says about members that do not get their leader's entries in time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { shardFindings } from "../../views/shard-views.js";
 import { explainUnreached } from "../index.js";
 

@@ -1,7 +1,7 @@
 /** The members change between the decision for an operation and its first step, as a late request takes effect. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 
 test("a voter on a dead host is not removed without a successor, as the host may return", () => {
   const world = World.ready(3, [{}]);

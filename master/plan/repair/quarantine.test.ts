@@ -1,7 +1,7 @@
 /** Tests a replica whose state differs: it stops serving, is never copied from, and is replaced by normal repair. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { World } from "../../../test/planner/planner-world.js";
+import { World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard } from "../index.js";
 
 /** Quarantines a replica of shard 1: the leader or a follower. */

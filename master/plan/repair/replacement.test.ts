@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LONG_MS, settled } from "../../../test/planner/balance-kit.js";
-import { CONFIG } from "../../../test/planner/planner-data-plane.js";
-import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
+import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
+import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type OperationKind, type ShardSpec, type StepKind, targetOf } from "../../db/index.js";
 import { waitsText } from "../wait-text.js";
 import { stepsFor } from "./repair.js";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
-import { join, LONG_MS, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { orderRestore } from "../index.js";
 
 const ORDER = { shardId: 1, from: "/backups/shard-1", why: "fire (by ann)" };

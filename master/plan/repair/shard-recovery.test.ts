@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type ShardLoss, shardLoss } from "../index.js";
 
 const LONG_MS = 600_000;

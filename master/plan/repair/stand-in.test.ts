@@ -1,8 +1,8 @@
 /** Tests that a non-voting member takes the place of a lost voter, in the small world. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { join, LONG_MS, quiet, settled } from "../../../test/planner/balance-kit.js";
-import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
+import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
+import { STEP_MS, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 
 /** A world with one shard of many entries, so that a copy takes minutes. */

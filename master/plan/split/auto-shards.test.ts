@@ -1,8 +1,8 @@
 /** The policy of `--shards auto`, asked about keyspaces that it does not change. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WorldHost } from "../../../test/planner/planner-data-plane.js";
-import { specOf, World } from "../../../test/planner/planner-world.js";
+import { WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
+import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { KeyspaceRecord, ShardSpec } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { waitsText } from "../wait-text.js";

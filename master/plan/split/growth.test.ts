@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo, HostLoad, ShardLoad, SplitReport } from "../../../shared/types/control.js";
-import { specOf, World } from "../../../test/planner/planner-world.js";
+import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { Command } from "../../db/index.js";
 import type { ObservationView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";

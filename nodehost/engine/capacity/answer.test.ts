@@ -1,4 +1,4 @@
-/** test/hosts/refusals.long.test.ts tries the combinations of shortages on a host. */
+/** test/sim/hosts/refusals.long.test.ts tries the combinations of shortages on a host. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pause, silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { VirtualWorld } from "../../../test/hosts/virtual-world.js";
+import { VirtualWorld } from "../../../test/kit/virtual-world.js";
 import { SendSlots } from "./send-slots.js";
 
 function rig() {

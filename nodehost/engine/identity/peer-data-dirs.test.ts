@@ -7,7 +7,7 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { HostMessageType, type Message, MessageType, type WireMessage } from "../../../shared/raft/message.js";
-import { settled } from "../../../test/hosts/virtual-world.js";
+import { settled } from "../../../test/kit/virtual-world.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import type { Hello } from "../../transport/port.js";

@@ -1,7 +1,7 @@
 /** Snapshots by size give way to settings that the user gave, and to readers of the log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { APPS, SHARD, SimCluster } from "../../../test/hosts/sim-cluster.js";
+import { APPS, SHARD, SimCluster } from "../../../test/sim/hosts/sim-cluster.js";
 import type { ReplicaConfig } from "../../index.js";
 
 const WRITES = 24;

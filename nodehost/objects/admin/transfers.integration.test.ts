@@ -13,8 +13,8 @@ import { defineObject, Refusal } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
-import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
 import { seedsOf } from "../../../test/kit/volume.js";
+import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
 const START = 100;
 const ACCOUNTS = Array.from({ length: 100 }, (_, i) => `${i}`);

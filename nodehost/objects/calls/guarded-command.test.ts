@@ -6,7 +6,7 @@ import { isOpError } from "../../../shared/errors.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
-import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
+import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
 const KEY = "a";
 const SHARD = shardOf(KEY);

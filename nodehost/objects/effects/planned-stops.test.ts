@@ -1,8 +1,8 @@
 /** What becomes of a running attempt when its host or replica is stopped on purpose, on simulated hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HeldJobs } from "../../../test/kit/held-jobs.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { readRequeues } from "../run/unsent-requeues.js";
 

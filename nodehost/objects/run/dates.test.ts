@@ -1,4 +1,4 @@
-/** `Date` as a value of objects, and the feature level that it needs. test/drafts compares drafts with plain values. */
+/** `Date` as a value of objects, and the feature level that it needs. test/kit/drafts compares drafts with plain values. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";

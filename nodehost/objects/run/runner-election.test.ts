@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
-import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
+import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 import { versionsEntry } from "../state/entry.js";
 
 const Old = defineObject("counter", {

@@ -7,7 +7,7 @@ import { returnedBy } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
-import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
+import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
 const SHARD = shardOf("a");
 const QUERY = { shardId: SHARD, type: "trial", key: "a", name: "user", args: encodeValue([], "arguments") };

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { type ObjectShardStatus, operationCall } from "../../../shared/objects/operations.js";
-import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
 import { seedsOf } from "../../../test/kit/volume.js";
+import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
 const Clock = defineObject("clock", {
   initial: () => ({ rangMs: 0 }),

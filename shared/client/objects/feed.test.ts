@@ -1,4 +1,4 @@
-/** The change feed on one shard, against a plain mirror. test/hosts/feed-readers.ts adds faults and splits. */
+/** The change feed on one shard, against a plain mirror. test/sim/hosts/feed-readers.ts adds faults and splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FEED_PAGE } from "../../../nodehost/objects/admin/feed-page.js";

@@ -16,8 +16,8 @@ import { ShardClient } from "../../../shared/client/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import type { FileHandle } from "../../../shared/files/port.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
-import { SimApi } from "../../hosts/sim-api.js";
-import { SimCluster, type SimMachine } from "../../hosts/sim-cluster.js";
+import { SimApi } from "../../sim/hosts/sim-api.js";
+import { SimCluster, type SimMachine } from "../../sim/hosts/sim-cluster.js";
 
 const HOSTS = 3;
 /** The default of the hosts. */

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:master`: measures the cost and speed of a master with 1,000 hosts of 1,000 replicas each, or another
+ * `npm run bench -- master`: measures the cost and speed of a master with 1,000 hosts of 1,000 replicas each, or another
  * size. Prints a table with the goals for that size; see test/bench/README.md.
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -42,7 +42,7 @@ const GOALS: readonly Goal[] = [
 ];
 
 const flags = read<Flags>(
-  command("bench:master", "What a master costs, and how fast it is, with many simulated hosts")
+  command("bench -- master", "What a master costs, and how fast it is, with many simulated hosts")
     .option("--hosts <n>", "simulated hosts", positive, FULL.hosts)
     .option("--shards <n>", "shards of three replicas each, spread over them", positive, FULL.shards)
     .option("--down-after <s>", "seconds of silence until a host is Down", positive, FULL.downAfter)

@@ -16,7 +16,7 @@ import {
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
-import { VirtualWorld } from "../../hosts/virtual-world.js";
+import { VirtualWorld } from "../../kit/virtual-world.js";
 import { hostsOf, type Size } from "./layout.js";
 import { fillCommands } from "./prepare.js";
 import { SimHost } from "./sim-host.js";

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:repair`: measures how long a deployment of real processes needs after `kill -9` of a host until every
+ * `npm run bench -- repair`: measures how long a deployment of real processes needs after `kill -9` of a host until every
  * shard has all its replicas and their data again, and how clients are affected. See test/bench/README.md.
  */
 
@@ -70,7 +70,7 @@ const RESTART_GOALS: readonly Goal<RestartFigures>[] = [
 ];
 
 const flags = read<Flags>(
-  command("bench:repair", "A host is killed: how long until all is repaired, and what clients notice")
+  command("bench -- repair", "A host is killed: how long until all is repaired, and what clients notice")
     .option("--hosts <n>", "hosts, each its own process", positive, FULL.hosts)
     .option("--shards <n>", "shards of three replicas", positive, FULL.shards)
     .option("--megabytes <n>", "data of each shard", positive, FULL.megabytes)

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:storage`: measures the log, restarts and snapshot streams, each compared with a bare loop or a fixed
+ * `npm run bench -- storage`: measures the log, restarts and snapshot streams, each compared with a bare loop or a fixed
  * limit in the same run. Prints a table, which also shows goals that are not met; the exit code is 0 in either case.
  * See test/bench/README.md.
  */
@@ -30,7 +30,7 @@ interface Flags {
   readonly dir: string;
 }
 
-const DEFINED = command("bench:storage", "What the log, restarts and snapshot streams cost on this machine")
+const DEFINED = command("bench -- storage", "What the log, restarts and snapshot streams cost on this machine")
   .option("--only <names>", `some of ${Object.keys(SCENARIOS).join(",")}`, scenarioNames, Object.keys(SCENARIOS))
   .option("--quick", "all of it, much smaller, under a minute; no goal is judged", false)
   .option("--json", "the last line is one JSON object", false)
@@ -64,7 +64,7 @@ async function main(): Promise<number> {
 }
 
 function line(): string {
-  return ["npm run bench:storage --", ...process.argv.slice(2)].join(" ");
+  return ["npm run bench -- storage", ...process.argv.slice(2)].join(" ");
 }
 
 interface Run {

@@ -1,5 +1,5 @@
 /**
- * Checks that `npm run bench:storage -- --quick --json` works and prints a row for every measurement. It judges no
+ * Checks that `npm run bench -- storage --quick --json` works and prints a row for every measurement. It judges no
  * figure.
  */
 import assert from "node:assert/strict";

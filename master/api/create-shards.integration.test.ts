@@ -1,0 +1,59 @@
+/** Tests requests for new shards that arrive before the masters can place them. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createRealEnv } from "../../shared/env/real-env.js";
+import { Slicer } from "../../shared/env/slicer.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { TIMING, World } from "../../test/sim/planner/planner-world.js";
+import type { Master } from "../loop/index.js";
+import type { Leading } from "../views/leading.js";
+import { restoreCopy } from "./copies.js";
+import { createShards } from "./create-shards.js";
+import type { OrderContext } from "./host-orders.js";
+
+const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
+const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
+
+function create(world: World, request: Partial<typeof WISH> = {}) {
+  const master = { loop: { view: () => world.view() }, store: { view: () => world.view().db } } as unknown as Master;
+  const context = { env: createRealEnv(), master, settings: SETTINGS, signal: new AbortController().signal };
+  return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...request });
+}
+
+test("a master that has just become leader says so, instead of reporting that there are no hosts", async () => {
+  const world = new World(3);
+  await assert.rejects(create(world), { code: "DL_ERR_WARMING_UP", retryable: true });
+  world.run(120_000);
+  assert.equal((await create(world)).plan.length, 1);
+  await assert.rejects(create(world, { voters: 5 }), { code: "DL_ERR_NOT_PLACEABLE" });
+});
+
+test("an even number of voters is accepted, with a note that one voter less tolerates as many failures", async () => {
+  const world = World.ready(5);
+  const advice = async (voters: number, witnesses = 0) => (await create(world, { voters, witnesses })).plan.slice(1);
+  assert.deepEqual(await advice(2), ["2 members vote: when either fails the shard stops; with 3, 1 may fail"]);
+  assert.deepEqual(await advice(4), ["4 members vote: 1 may fail, as with 3; with 5, 2 may fail"]);
+  for (const [voters, witnesses] of [[1], [2, 1], [3], [5]] as const)
+    assert.deepEqual(await advice(voters, witnesses), []);
+});
+
+test("a name made of digits is refused, because it looks like an id", async () => {
+  const world = new World(3);
+  world.run(120_000);
+  await assert.rejects(create(world, { name: "1" }), { code: "DL_ERR_INVALID_ARGUMENT", message: /digits alone/ });
+  assert.equal((await create(world, { name: "1a" })).plan.length, 1);
+});
+
+test("three hosts of which one is dead take a new shard, but no copy from a backup", async () => {
+  const world = World.ready(3);
+  world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
+  world.kill(1);
+  world.run(TIMING.disconnectedMs);
+  assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
+  const env = createRealEnv();
+  const context = { env, master: { slicer: new Slicer(env, 100) }, view: world.view() } as OrderContext;
+  const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
+  const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
+  await assert.rejects(restoreCopy(context, {} as Leading, SETTINGS, request), /2 of 3 voters placed/);
+});

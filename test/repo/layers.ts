@@ -1,0 +1,296 @@
+/**
+ * The table of allowed imports. The longest matching `folder` applies; `may` lists path prefixes from the root. A folder
+ * may always import itself, and tests may import anything. source.test.ts also demands that no two folders import each
+ * other.
+ */
+export interface Layer {
+  readonly folder: string;
+  readonly may: readonly string[];
+  /** Exceptions to `may`. */
+  readonly mayNot?: readonly string[];
+  /** Allowed packages and `node:` modules; "node:*" = all of Node. */
+  readonly packages: readonly string[];
+}
+
+const PURE = [
+  "shared/types/",
+  "shared/codec/",
+  "shared/input/",
+  "shared/text/",
+  "shared/backoff.ts",
+  "shared/clock-votes.ts",
+  "shared/key-gaps.ts",
+  "shared/pick.ts",
+  "shared/sorted-keys.ts",
+  "shared/raft/",
+  "shared/errors.ts",
+  "shared/kinds.ts",
+  "shared/limits.ts",
+  "shared/assert.ts",
+  "shared/lazy-list.ts",
+  "shared/lazy-map.ts",
+  "shared/sliced.ts",
+  "shared/version.ts",
+  "shared/config/timing.ts",
+];
+/** Files with types of the environment and of ports, without code. */
+const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
+const SLICER = "shared/env/slicer.ts";
+const CALL_QUEUES = ["shard-queue", "queue-wait", "overload-meter"].map((name) => `shared/env/${name}.ts`);
+const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
+const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
+const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
+/** A host without its services. */
+const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
+const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts", "nodehost/backups.ts"];
+const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
+/** Objects know their host only by the interface in object-host.ts. */
+const OBJECTS_HOST = [
+  "shared/",
+  ...RSM_TYPES,
+  "nodehost/engine/index.ts",
+  "nodehost/api/call-options.ts",
+  "nodehost/api/host-calls.ts",
+];
+const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
+const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
+const NODE = ["node:*"];
+const PROTOBUF = ["protobufjs", "#gen"];
+const GRPC = ["@grpc/grpc-js"];
+
+export const LAYERS: readonly Layer[] = [
+  { folder: "shared/", may: PURE, packages: [] },
+  { folder: "shared/config/timing.ts", may: [], packages: [] },
+  { folder: "shared/patches/", may: PURE, packages: NODE },
+  {
+    folder: "shared/env/",
+    may: [...PURE, "shared/patches/empty-context.ts"],
+    packages: [...NODE, "@node-rs/crc32", "pino"],
+  },
+  { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
+  { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
+  {
+    folder: "shared/bus/signed-bus.ts",
+    may: [
+      ...PURE,
+      ...PORTS,
+      "shared/env/log-rate-limit.ts",
+      "shared/tls/",
+      "shared/wire/signature-codec.ts",
+      "shared/bus/",
+    ],
+    packages: NODE,
+  },
+  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limit.ts"], packages: NODE },
+  {
+    folder: "shared/access/",
+    may: [
+      ...PURE,
+      ...PORTS,
+      "shared/env/",
+      "shared/wire/grpc-status.ts",
+      "shared/wire/call-memory.ts",
+      "shared/wire/channel.ts",
+      "shared/wire/grpc.ts",
+      "shared/wire/calls.ts",
+      "shared/patches/empty-context.ts",
+      "shared/tls/",
+    ],
+    packages: [...NODE, ...GRPC],
+  },
+  { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },
+  { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
+  {
+    folder: "shared/lmdb/",
+    may: [...PURE, ...PORTS, "shared/files/", "shared/env/heap.ts"],
+    packages: [...NODE, "lmdb"],
+  },
+  { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
+  { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
+  { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util", "node:diagnostics_channel"] },
+  {
+    folder: "shared/client/",
+    may: ["shared/"],
+    packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto", "node:events", "node:zlib"],
+  },
+  { folder: "shared/web/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
+  {
+    // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
+    folder: "shared/web/browser/",
+    may: [
+      "shared/input/arguments.ts",
+      "shared/errors.ts",
+      "shared/kinds.ts",
+      "shared/backoff.ts",
+      ...["refusal", "cursor", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
+    ],
+    packages: [],
+  },
+  {
+    // Runs in browsers, too.
+    folder: "shared/web/react/",
+    may: [
+      "shared/web/browser/",
+      "shared/input/arguments.ts",
+      "shared/backoff.ts",
+      "shared/errors.ts",
+      ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
+    ],
+    packages: ["react"],
+  },
+  { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
+  { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
+  { folder: "nodehost/raft/", may: PURE, packages: [] },
+  { folder: "nodehost/raft/log/", may: PURE, packages: [] },
+  { folder: "nodehost/rsm/", may: [...PURE, ...PORTS, SLICER], packages: ["snappy"] },
+  {
+    folder: "nodehost/workers/",
+    may: [...PURE, "nodehost/rsm/", "shared/env/real-env.ts"],
+    packages: ["node:worker_threads", "node:os"],
+  },
+  { folder: "nodehost/logdb/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
+  {
+    folder: "nodehost/engine/",
+    may: [
+      ...PURE,
+      ...PORTS,
+      ...ENGINE_PORTS,
+      SLICER,
+      ...CALL_QUEUES,
+      "shared/env/slow-calls.ts",
+      "nodehost/raft/",
+      "nodehost/rsm/",
+    ],
+    packages: [],
+  },
+  { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },
+  { folder: "nodehost/peers/", may: ["shared/", ...ENGINE, "nodehost/datadir/"], packages: [] },
+  { folder: "nodehost/api/", may: API, packages: NODE },
+  { folder: "nodehost/agent/", may: API, packages: NODE },
+  { folder: "nodehost/grpc/", may: API, packages: [...GRPC, ...PROTOBUF] },
+  {
+    folder: "nodehost/host/",
+    may: [
+      ...API,
+      "nodehost/agent/",
+      "nodehost/grpc/",
+      ...["app", "host", "http/gateway", "machines"].map((name) => `nodehost/objects/${name}.ts`),
+    ],
+    packages: [],
+  },
+  { folder: "nodehost/tools/", may: API, packages: NODE },
+  { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
+  {
+    folder: "nodehost/apps/kv-disk/",
+    may: [...PURE, ...PORTS, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
+    packages: [...NODE, "lmdb"],
+  },
+  { folder: "nodehost/objects/", may: OBJECTS_HOST, packages: NODE },
+  { folder: "nodehost/objects/table/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  {
+    // Every replica must compute the same from the log, so this is without the application, clients, and the network.
+    folder: "nodehost/objects/state/",
+    may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
+    packages: ["node:util", "node:zlib"],
+  },
+  { folder: "nodehost/objects/run/", may: [...OBJECTS_HOST, ...objects("state")], packages: NODE },
+  { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
+  { folder: "nodehost/objects/effects/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
+  { folder: "nodehost/objects/admin/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
+  {
+    folder: "nodehost/objects/calls/",
+    may: [...OBJECTS_HOST, ...objects("state", "run", "tasks", "admin")],
+    packages: NODE,
+  },
+  { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
+  { folder: "master/", may: [], packages: [] },
+  { folder: "master/db/", may: PURE, packages: [] },
+  { folder: "master/db/state/", may: PURE, packages: [] },
+  { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
+  { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
+  {
+    folder: "master/loop/",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER],
+    packages: [...NODE, ...PROTOBUF, "node-cron"],
+  },
+  { folder: "master/views/", may: ["shared/", ...PLANNER, "master/loop/"], packages: [] },
+  {
+    folder: "master/api/",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/loop/", "master/views/"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC],
+  },
+  { folder: "master/dashboard/", may: ["shared/", "master/"], packages: NODE },
+  {
+    // A whole deployment in one process.
+    folder: "deploy/server/",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "nodehost/objects/app.ts", "master/"],
+    packages: [...NODE, "prom-client"],
+  },
+  {
+    // Commands and the demo reach masters and hosts only through the public clients.
+    folder: "deploy/cli/",
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/"],
+    mayNot: ["shared/wire/", "shared/client/masters/index.ts", "shared/client/masters/calls.ts"],
+    packages: [...NODE, "commander", "cli-progress", "yaml"],
+  },
+  {
+    // Runs and prepares one machine of several.
+    folder: "deploy/cli/cluster/",
+    may: [
+      "shared/",
+      ...NODEHOST_EXPORTS,
+      "nodehost/datadir/host-dir.ts",
+      "master/",
+      "deploy/server/",
+      "deploy/cli/common/",
+      "deploy/cli/process/",
+    ],
+    packages: [...NODE, "yaml", "zod"],
+  },
+  {
+    // Runs the servers.
+    folder: "deploy/cli/process/",
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild"],
+  },
+  {
+    // Locks an archive as a host locks its directory.
+    folder: "deploy/cli/object/changes.ts",
+    may: ["shared/", "nodehost/datadir/host-dir.ts", "deploy/cli/"],
+    packages: NODE,
+  },
+  {
+    // Locks its directory as a host does.
+    folder: "deploy/cli/dev/dev-data.ts",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "deploy/cli/"],
+    packages: NODE,
+  },
+];
+
+/** Packages that only these files may import, whatever their layer allows. */
+export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
+  nats: /^shared\/bus\/nats-bus\.ts$/,
+  lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
+  esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
+  ws: /^shared\/web\/gateway\/(connection|gate)\.ts$/,
+  pino: /^shared\/env\/pino-logger\.ts$/,
+  "prom-client": /^deploy\/server\/process-metrics\.ts$/,
+  "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
+};
+
+/** Other folders import these only through their index.ts, ports and types. */
+export const CLOSED_FOLDERS =
+  /^(nodehost\/(raft|rsm|logdb|transport|engine|apps|workers|tools|instances)|master\/(db|detect|plan|loop|api))\//;
+export const SIDE_DOORS = /\/(index|port|ports|types|state-machine)\.ts$/;
+
+export function layerOf(path: string): Layer | undefined {
+  const fitting = LAYERS.filter((layer) => path.startsWith(layer.folder));
+  return fitting.sort((a, b) => b.folder.length - a.folder.length)[0];
+}
+
+/** "protobufjs/minimal.js" → "protobufjs"; "@grpc/grpc-js" stays; "#gen/drumline.js" → "#gen". */
+export function packageOf(specifier: string): string {
+  const [first = "", second = ""] = specifier.split("/");
+  return first.startsWith("@") ? `${first}/${second}` : first;
+}

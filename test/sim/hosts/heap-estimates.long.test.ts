@@ -1,0 +1,94 @@
+/** What Drumline's state machines say that they take of the heap, against V8's own count. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
+import { collection, defineObject } from "../../../nodehost/objects.js";
+import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
+import { ObjectShards } from "../../kit/object-shards.js";
+import { kvPut } from "./sim-cluster.js";
+
+setFlagsFromString("--expose-gc");
+const collect: () => void = runInNewContext("gc");
+
+/** The test runner keeps an entry for each promise, and drops it only in the turn after the promise was collected. */
+async function liveBytes(): Promise<number> {
+  collect();
+  await setImmediate();
+  collect();
+  return getHeapStatistics().used_heap_size;
+}
+
+function heapOf({ heapBytes, cache }: MachineMemory): number {
+  return heapBytes + (cache?.bytes ?? 0);
+}
+
+/** Keeps the machines alive. V8 may keep an unused one for a while, and then free it during the next measurement. */
+const measured: unknown[] = [];
+
+/** `fill` runs twice, so that compiled code and caches do not count. */
+async function compare(estimate: () => number, fill: (round: number) => Promise<void> | void): Promise<void> {
+  measured.push(estimate);
+  await fill(0);
+  const [estimated, live] = [estimate(), await liveBytes()];
+  await fill(1);
+  const ratio = (estimate() - estimated) / ((await liveBytes()) - live);
+  assert.ok(ratio > 0.75 && ratio < 1.3, `the estimate is ${ratio} of the heap`);
+}
+
+for (const [count, chars] of [
+  [30_000, 8],
+  [5_000, 1_000],
+] as const) {
+  test(`kv with values of ${chars} bytes`, () => {
+    const machine = new KvMachine();
+    return compare(
+      () => heapOf(machine[MEMORY_USE]()),
+      (round) => {
+        for (let i = 0; i < count; i++)
+          machine.update([{ index: i + 1, cmd: kvPut(`user-${round}-${i}`, "x".repeat(chars)) }]);
+      },
+    );
+  });
+}
+
+const Thing = defineObject("thing", {
+  initial: () => ({ name: "", items: [] as { sku: string; price: number }[] }),
+  collections: { rows: collection<string>() },
+  commands: {
+    account({ state, key }) {
+      state.name = key;
+    },
+    cart({ state }, count: number) {
+      for (let i = 0; i < count; i++) state.items.push({ sku: `sku-${i}`, price: i + 0.5 });
+    },
+    append({ collections }, count: number, chars: number) {
+      for (let i = 0; i < count; i++) collections.rows.append(String(i).padEnd(chars, "x"));
+    },
+  },
+});
+
+for (const [what, objects, name, ...args] of [
+  ["small objects", 24_000, "account"],
+  ["objects with many small values", 300, "cart", 150],
+  ["short rows", 60, "append", 1_000, 4],
+  ["long rows", 30, "append", 150, 1_000],
+] as const) {
+  for (const isDecoded of [true, false])
+    test(`${what}, ${isDecoded ? "decoded" : "at rest"}`, () => {
+      const shards = new ObjectShards([Thing]);
+      const { cache } = shards.machine()[MEMORY_USE]();
+      if (cache !== undefined && !isDecoded) cache.bytesMax = 0;
+      return compare(
+        () => heapOf(shards.machine()[MEMORY_USE]()),
+        async (round) => {
+          for (let from = 0; from < objects; from += 200) {
+            const keys = Array.from({ length: Math.min(200, objects) }, (_, i) => `1-${round}-${from + i}`);
+            await shards.world.until(Promise.all(keys.map((key) => shards.send(key, name, [...args]))));
+          }
+        },
+      );
+    });
+}

@@ -1,0 +1,68 @@
+/** Backs a simulated keyspace up with the masters' own cut, and restores it into shards without Raft. */
+import { Readable } from "node:stream";
+import { type CutPort, cutKeyspace } from "../../../master/loop/backup/keyspace-cut.js";
+import { copiedPayload } from "../../../nodehost/backups.js";
+import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
+import type { ObjectDefinition } from "../../../nodehost/objects.js";
+import type { Env } from "../../../shared/env/env.js";
+import { operateWith } from "../../../shared/objects/operations.js";
+import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { ObjectShards, snapshotOf } from "../../kit/object-shards.js";
+import type { SimObjects } from "./sim-objects.js";
+import { type Range, type SimRegistry, shardIn } from "./sim-registry.js";
+import { CALLER } from "./tallies.js";
+
+const HOLD_MS = 1_500;
+/** The shards of a copy have new ids. */
+const COPY_OFFSET = 1_000;
+
+interface Pinned {
+  readonly chunks: Uint8Array[];
+  close(): void;
+}
+
+export interface Backup {
+  readonly ranges: readonly Range[];
+  readonly pins: ReadonlyMap<number, Pinned>;
+}
+
+/** Undefined if a fault or a split has made it fail. */
+export async function backUp(objects: SimObjects, registry: SimRegistry): Promise<Backup | undefined> {
+  const { cluster } = objects;
+  const { ranges } = registry;
+  const operate = operateWith((call) => objects.attempt(cluster.world.random.int(3), call));
+  const port: CutPort<Pinned> = {
+    hold: (shardId, hold) => operate(shardId, "hold", hold),
+    release: (shardId, id) => operate(shardId, "release", { id }),
+    async pin(shardId) {
+      const number = cluster.world.random.int(3);
+      const host = cluster.host(number);
+      const machine = host.syncRead(shardId, (found: ShardMachine) => found, { timeoutMs: HOLD_MS / 3 });
+      const saved = machine.then((found) => snapshotOf(found as ShardMachine));
+      return { chunks: await registry.unless(() => cluster.machine(number).host !== host, saved), close() {} };
+    },
+  };
+  const cut = await cutKeyspace(
+    cluster.env,
+    port,
+    ranges.map(({ shardId }) => shardId),
+    HOLD_MS,
+  );
+  return cut.kind === "pinned" && ranges === registry.ranges ? { ranges, pins: cut.pins } : undefined;
+}
+
+/** Runs all work of the copy, which is overdue there. Resolves to a function that calls a query. */
+export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => readonly ObjectDefinition[]) {
+  const copy = new ObjectShards([]);
+  const shardIds = new Map(ranges.map(({ shardId }) => [shardId, shardId + COPY_OFFSET]));
+  copy.definitions = moduleOf(copy.env);
+  copy.level = FEATURE_LEVEL;
+  copy.shardOf = (key) => shardIn(ranges, key) + COPY_OFFSET;
+  for (const [shardId, { chunks }] of pins) {
+    const snapshot = await Readable.from(copiedPayload(Readable.from(chunks), shardIds)).toArray();
+    await copy.restart(shardId + COPY_OFFSET, { snapshot });
+  }
+  for (const shardId of shardIds.values()) await copy.operate(shardId, "resume", undefined);
+  await copy.world.run(30_000);
+  return (type: string, key: string, name: string) => copy.call(key, name, [], { type, caller: CALLER });
+}

@@ -1,0 +1,62 @@
+/**
+ * R24: while a leader's lease runs on its own clock, nobody is elected in a higher term. Three checks: no lease of an
+ * earlier leader runs when a node becomes leader; a node that has promised not to vote neither votes nor campaigns,
+ * except in a transfer; while a lease runs, the leader and the voters bound by their promise are a quorum. So a read by
+ * lease is as fresh as one confirmed by a heartbeat round; R16 compares both with the commit index.
+ */
+
+import { MessageType } from "../../../../shared/raft/message.js";
+import { quorumSize } from "../../../../shared/types/membership.js";
+import { type Invariant, type SimNode, Violation, type World } from "../model.js";
+
+export function leasesExclude(world: World): Invariant {
+  /** The last vote request that each node received. */
+  const asked = new Map<number, { readonly from: number; readonly term: number; readonly transfer: boolean }>();
+  const promised = (node: SimNode): boolean => {
+    // A node that is down makes the promise again when it starts.
+    return node.core === undefined || node.core.promisedUntilMs > node.clock();
+  };
+  const restMs = (node: SimNode): number => (node.core?.leaseUntilMs ?? Number.NEGATIVE_INFINITY) - node.clock();
+  const isBacked = (leader: SimNode): boolean => {
+    const { voters, witnesses } = leader.membership;
+    const ids = [...voters.keys(), ...witnesses.keys()];
+    const bound = ids.filter((id) => {
+      const node = world.node(id);
+      return id === leader.id || (node !== undefined && promised(node));
+    });
+    return bound.length >= quorumSize(leader.membership);
+  };
+  return {
+    id: "R24",
+    text: "nobody becomes leader while the lease of an earlier one runs",
+    onLeader(node) {
+      for (const other of world.nodes.values()) {
+        if (other.core?.role !== "leader" || other.core.term >= (node.core?.term ?? 0) || restMs(other) <= 0) continue;
+        const lease = `the lease of ${other.id} (term ${other.core.term}) runs for ${restMs(other)} ms`;
+        throw new Violation("R24", `node ${node.id} is elected in term ${node.core?.term}, ${lease}`);
+      }
+    },
+    onDeliver(node, message) {
+      if (message.type !== MessageType.Vote) return;
+      const { from, term, transfer } = message;
+      asked.set(node.id, { from, term, transfer });
+    },
+    onSend(node, message) {
+      const { core } = node;
+      if (core === undefined || !promised(node)) return;
+      if (message.type === MessageType.Vote && !message.transfer && core.role === "candidate") {
+        throw new Violation("R24", `node ${node.id} campaigns in term ${core.term}, and promised its vote to nobody`);
+      }
+      // A late vote for a term that already has its leader elects nobody.
+      if (message.type !== MessageType.VoteResp || !message.granted || core.leaderId !== 0) return;
+      const vote = asked.get(node.id);
+      if (vote?.from !== message.to || vote.term !== message.term || vote.transfer) return;
+      throw new Violation("R24", `node ${node.id} votes for ${message.to}, and promised its vote to nobody`);
+    },
+    afterInput(node) {
+      if (node.core?.role !== "leader" || restMs(node) <= 0 || isBacked(node)) return;
+      const what = `the lease of ${node.id} (term ${node.core.term}) runs for ${restMs(node)} ms`;
+      throw new Violation("R24", `${what}, and no quorum with it has promised`);
+    },
+  };
+}

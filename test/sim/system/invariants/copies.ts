@@ -1,0 +1,33 @@
+/** The copies of shards that masters plan, and those that are under way. */
+import { type OperationStep, targetOf } from "../../../../master/db/index.js";
+import type { Leading } from "../../../../master/views/leading.js";
+import type { HostId, ShardId } from "../../../../shared/types/ids.js";
+
+export interface Copy {
+  readonly shardId: ShardId;
+  readonly to: HostId;
+}
+
+export interface PlannedCopy extends Copy {
+  readonly kind: string;
+  readonly reason: string;
+  readonly steps: readonly OperationStep[];
+}
+
+/** The operations that this plan opens for a new replica with data. Orders of operators are not among them. */
+export function plannedCopies({ plan }: Leading): PlannedCopy[] {
+  return plan.actions.flatMap((action) => {
+    if (action.kind !== "commit" || action.command.kind !== "openOperation") return [];
+    const { shardId, operation: kind, reason, steps } = action.command;
+    const added = steps.find((step) => step.kind === "addNonVoting")?.targets[0];
+    // A member that exists already has its data.
+    return added?.replicaId === 0 ? { shardId, to: added.hostId, kind, reason, steps } : [];
+  });
+}
+
+export function openCopies({ view }: Leading): (Copy & { readonly operationId: number })[] {
+  return [...view.db.operations.values()].flatMap((operation) => {
+    const to = targetOf(operation, "addNonVoting")?.hostId;
+    return to === undefined ? [] : { shardId: operation.shardId, to, operationId: operation.operationId };
+  });
+}

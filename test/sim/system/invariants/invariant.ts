@@ -1,0 +1,32 @@
+/**
+ * Interface of an invariant of the whole system, with its hooks and what it can observe. There is one file for each,
+ * from m1.ts on.
+ */
+import type { Leading } from "../../../../master/views/leading.js";
+import type { HostRequest } from "../../../../shared/types/control.js";
+import type { Ledger, MembershipSeen } from "../ledger.js";
+import type { SimSystem } from "../system.js";
+import type { SeenRequest, SeenResult } from "../tap.js";
+
+export interface Sight {
+  readonly system: SimSystem;
+  readonly ledger: Ledger;
+  /** Reports a violation; `text` begins with the id of the invariant. */
+  readonly fail: (text: string) => void;
+  /**
+   * For this long after an event the masters may not know of it: until a report is overdue and the request has arrived.
+   */
+  readonly blindMs: number;
+}
+
+export interface Invariant {
+  readonly onRequest?: (seen: SeenRequest) => void;
+  readonly onDelivered?: (host: number, request: HostRequest) => void;
+  readonly onResult?: (seen: SeenResult) => void;
+  readonly onMembership?: (seen: MembershipSeen) => void;
+  /** Called when a leading master has made a plan, before it acts on it. */
+  readonly onPlan?: (planned: Leading) => void;
+  readonly onCrash?: (number: number) => void;
+  /** Called about once per report interval. */
+  readonly sample?: () => void;
+}

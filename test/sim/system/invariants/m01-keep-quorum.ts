@@ -1,0 +1,23 @@
+/**
+ * M1: no command of a master leaves fewer live, caught-up members than a quorum of the resulting membership. Checked
+ * when the command is sent, against the real state of the shard, except for events of the last `blindMs`.
+ */
+
+import { quorumSize } from "../../../../shared/types/membership.js";
+import { textOfRequest } from "../tap.js";
+import { applied } from "./change.js";
+import type { Invariant, Sight } from "./invariant.js";
+
+export function m1({ ledger, blindMs, fail }: Sight): Invariant {
+  return {
+    onRequest: ({ request }) => {
+      const { shardId, action } = request;
+      const now = ledger.newest(shardId);
+      if (now === undefined) return;
+      const next = applied(now, action);
+      if (next === undefined) return;
+      const live = ledger.liveOf(shardId, next, blindMs);
+      if (live < quorumSize(next)) fail(`M1: ${textOfRequest(request)} leaves ${live} live members`);
+    },
+  };
+}

@@ -1,0 +1,49 @@
+/**
+ * M2: one membership step at a time. Every change that takes effect concerns a single member, and a master requested it
+ * with the index of the membership before it. A request for another membership has no effect.
+ */
+import type { HostAction } from "../../../../shared/types/control.js";
+import type { ShardId } from "../../../../shared/types/ids.js";
+import { type Membership, roleOf } from "../../../../shared/types/membership.js";
+import { textOf } from "../ledger.js";
+import { applied } from "./change.js";
+import type { Invariant, Sight } from "./invariant.js";
+
+export function m2({ fail }: Sight): Invariant {
+  const asked = new Map<ShardId, HostAction[]>();
+  return {
+    onRequest: ({ request: { shardId, action } }) => {
+      if (!("configChangeIndex" in action)) return;
+      const actions = asked.get(shardId) ?? [];
+      asked.set(shardId, actions);
+      const { kind, replicaId, configChangeIndex } = action;
+      const same = actions.some((a) => {
+        return a.kind === kind && a.replicaId === replicaId && a.configChangeIndex === configChangeIndex;
+      });
+      if (!same) actions.push(action);
+    },
+    onMembership: ({ shardId, before, now }) => {
+      if (before === undefined) return;
+      const changed = idsOf(before, now).filter((id) => roleOf(before, id) !== roleOf(now, id));
+      if (changed.length !== 1) {
+        fail(`M2: shard ${shardId} went from ${textOf(before)} to ${textOf(now)}`);
+        return;
+      }
+      const made = (asked.get(shardId) ?? []).some((action) => {
+        const next = applied(before, action);
+        return next !== undefined && members(next) === members(now);
+      });
+      if (!made) fail(`M2: nobody asked to lead shard ${shardId} from ${textOf(before)} to ${textOf(now)}`);
+    },
+  };
+}
+
+function idsOf(a: Membership, b: Membership): number[] {
+  const groups = [a, b].flatMap((m) => [m.voters, m.nonVotings, m.witnesses]);
+  return [...new Set(groups.flatMap((group) => [...group.keys()]))];
+}
+
+function members(m: Membership): string {
+  const text = textOf(m);
+  return text.slice(text.indexOf(":"));
+}

@@ -1,0 +1,136 @@
+/**
+ * V11, the promise of docs/reference/guarantees.md: a shard that has a quorum of sound members comes to strength on
+ * sound hosts, in bounded time and with no command, whatever the other hosts keep doing. Progress does not extend the
+ * deadline.
+ *
+ * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
+ */
+import { type ShardRecord, targetOf } from "../../../master/db/index.js";
+import { waitsText } from "../../../master/plan/index.js";
+import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import { membersOf, quorumSize } from "../../../shared/types/membership.js";
+import { type CalmSight, records } from "./calm.js";
+import type { Lasting, LastingByMachine } from "./lasting-faults.js";
+import { textOf } from "./ledger.js";
+import type { SimSystem } from "./system.js";
+
+/** Length of the phase before the faults that stay. */
+export const LASTING_EVENTS = 5_000;
+
+/** The times of the promise, as multiples of `downAfter`. In the simulator a sound copy takes less than one. */
+const BEGINS_WITHIN = 10;
+const PER_FAULTY_TARGET = 4;
+const BEHIND_MAX = 2;
+
+export function deadlineMs(sight: CalmSight, faults: LastingByMachine): number {
+  const { system } = sight;
+  const targets = [...faults].filter(([number, { kind }]) => !system.isMaster(number) && kind !== "dead").length;
+  return (BEGINS_WITHIN + PER_FAULTY_TARGET * targets + (records(sight)?.length ?? 0)) * system.timing.downMs;
+}
+
+/** Why the time of the promise has not begun: the core is still starting, or a maintenance lasts. "" if it has. */
+export function whyNotBegun({ system }: CalmSight, faults: LastingByMachine): string {
+  const away = system.cluster.machines.find(({ number }) => !faults.has(number) && system.deadSince.has(number));
+  if (away !== undefined) return `V11: machine ${away.number} does not come back`;
+  const hosts = [...(system.leader()?.master.store.view().hosts.values() ?? [])];
+  if (hosts.length === 0) return "V11: no master leads";
+  return hosts.some(({ maintenanceUntilMs }) => maintenanceUntilMs > system.world.nowMs)
+    ? "V11: a maintenance lasts"
+    : "";
+}
+
+/** False if the host serves so much of the time that the masters may leave its replicas there, while they keep up. */
+function mustLeave(system: SimSystem, hostId: HostId, fault: Lasting): boolean {
+  const { timing, options } = system;
+  switch (fault.kind) {
+    case "dead":
+    case "deaf":
+    case "mute":
+    case "stalled":
+      return true;
+    case "crashLoop":
+    case "freezes":
+    case "flappingLink": {
+      const periodMs = fault.wellMs + fault.illMs;
+      // The masters learn of a crash from the next report.
+      const ageMs = system.leader()?.master.loop.view()?.detector.hosts.get(hostId)?.ageMs ?? 0;
+      if (fault.kind === "crashLoop" && periodMs < 1.8 * timing.downMs && ageMs < 2 * timing.downMs) return true;
+      const electionTimeoutMs = 6 * options.rttMs;
+      return fault.illMs > electionTimeoutMs + 2 * timing.reportIntervalMs && fault.illMs > periodMs / 2;
+    }
+    default:
+      return false;
+  }
+}
+
+/** True if the shard has a quorum of sound members, and there are sound hosts for all members that it should have. */
+export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: ShardId): boolean {
+  const { system, ledger } = sight;
+  const db = system.leader()?.master.store.view();
+  const shard = db?.shards.get(shardId);
+  if (db === undefined || shard === undefined || shard.tombstone) return false;
+  const isSound = (hostId: HostId): boolean => !faults.has(system.numberOf(hostId));
+  const usable = [...db.hosts.values()].filter(({ hostId, draining }) => isSound(hostId) && !draining);
+  if (usable.length < shard.spec.voters + shard.spec.nonVotings) return false;
+  if (seemsToCrashHosts(sight, faults, shardId)) return false;
+  const m = ledger.newest(shardId);
+  if (m === undefined) {
+    const able = shard.bootstrap.filter((p) => isSound(p.hostId) && db.hosts.get(p.hostId)?.dataSetId === p.dataSetId);
+    return 2 * able.length > shard.bootstrap.length;
+  }
+  const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
+    isSound(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
+  return [...m.voters].filter(hasData).length >= quorumSize(m);
+}
+
+/** The masters cannot tell a shard that crashes its hosts from one whose hosts have really failed one after the other. */
+function seemsToCrashHosts({ system }: CalmSight, faults: LastingByMachine, shardId: ShardId): boolean {
+  const status = system.leader()?.master.loop.lastPlan?.shards.find((one) => one.shardId === shardId);
+  const blamed = status?.waits.flatMap((wait) => (wait.kind === "crashesFollow" ? wait.hostIds : [])) ?? [];
+  const kinds = blamed.map((hostId) => faults.get(system.numberOf(hostId))?.kind);
+  return kinds.filter((kind) => kind === "crashLoop" || kind === "crashesInCopies" || kind === "dead").length > 1;
+}
+
+/** Why a promised shard is not at strength; "" if all are. */
+export function whyNotAtStrength(sight: CalmSight, faults: LastingByMachine): string {
+  const shards = records(sight);
+  if (shards === undefined) return "V11: no master leads";
+  for (const shard of shards) {
+    const why = isPromised(sight, faults, shard.shardId) ? whyShardIsWeak(sight, faults, shard) : "";
+    if (why === "") continue;
+    const status = sight.system.leader()?.master.loop.lastPlan?.shards.find(({ shardId }) => shardId === shard.shardId);
+    return `V11: shard ${shard.shardId}: ${why}; the masters say: ${status?.doing}; ${waitsText(status?.waits ?? [])}`;
+  }
+  return "";
+}
+
+function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine, shard: ShardRecord): string {
+  const { shardId, spec, operationId } = shard;
+  const m = ledger.newest(shardId);
+  if (m === undefined) return "it does not exist";
+  // A move behind a thin line may crawl on, because the shard has all its members meanwhile.
+  const operation = system.leader()?.master.store.view().operations.get(operationId);
+  const target = operation?.kind === "move" ? targetOf(operation, "join") : undefined;
+  const ends = target === undefined ? [] : [system.numberOf(target.hostId), ledger.leaderOf(shardId) ?? -1];
+  const isThin = ends.some((number) => faults.get(number)?.kind === "thinLine");
+  const crawling = isThin && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;
+  if (operationId !== 0 && crawling === undefined) return `operation ${operationId} goes on: ${textOf(m)}`;
+  const nonVotings = m.nonVotings.size - Number(crawling !== undefined);
+  if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings) return `its members are ${textOf(m)}`;
+  for (const [replicaId, hostId] of membersOf(m)) {
+    if (replicaId === crawling) continue;
+    const fault = faults.get(system.numberOf(hostId));
+    if (fault !== undefined && mustLeave(system, hostId, fault))
+      return `replica ${replicaId} is on a host with ${fault.kind}`;
+    const { sickness } = system.cluster.machine(system.numberOf(hostId));
+    if (sickness.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;
+    const stats = ledger.stats(hostId, shardId, replicaId);
+    if (stats === undefined) return `replica ${replicaId} does not run on ${hostId}`;
+    const floor =
+      fault === undefined
+        ? ledger.commitBefore(shardId, system.timing.reportIntervalMs)
+        : ledger.commitBefore(shardId, BEHIND_MAX * system.timing.downMs) - system.options.catchUpEntries;
+    if (stats.durableIndex < floor) return `replica ${replicaId} lags`;
+  }
+  return ledger.leaderOf(shardId) === undefined ? "it has no leader" : "";
+}

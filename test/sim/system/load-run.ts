@@ -1,0 +1,234 @@
+/**
+ * A simulated system under load from the real clients. Application code costs virtual CPU time (load-apps.ts), and the
+ * load is open-loop: calls start at their rate whether or not earlier calls have been answered.
+ *
+ * The invariants of the masters hold throughout, and `verify` adds two for every call:
+ * - C1: an acknowledged write is applied once, a `rejected` write never, any other write at most once, and no read is stale.
+ * - C2: a call ends at its timeout.
+ */
+import assert from "node:assert/strict";
+import {
+  decodeKvAnswer,
+  decodeKvNumber,
+  encodeKvCommand,
+  encodeKvQuery,
+  kvBytes,
+} from "../../../nodehost/apps/index.js";
+import { objectApp, objectCalls } from "../../../nodehost/objects.js";
+import { defined } from "../../../shared/assert.js";
+import { ShardClient, ShardRegistry, type ShardSession } from "../../../shared/client/index.js";
+import { connectWith } from "../../../shared/client/objects/connect.js";
+import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
+import { isOpError, type OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { History, type Operation } from "../hosts/history.js";
+import { records, whyNotWhole } from "./calm.js";
+import { OBJECTS_APP } from "./keyspace.js";
+import { type Charge, costlyKv, defineJournal, tagOf } from "./load-apps.js";
+import { drawOptions, type SystemOptions } from "./options.js";
+import { SystemRun } from "./seeded-run.js";
+
+/** `command` and `query` call objects. The others call a custom state machine; `session` proposes within a session. */
+export type CallKind = "command" | "query" | "propose" | "session" | "read";
+
+export interface CallSpec {
+  readonly kind: CallKind;
+  readonly costMs: number;
+  readonly timeoutMs: number;
+  /** Default: one of `KEYS`, at random. */
+  readonly key?: string;
+}
+
+export interface LoadCall extends CallSpec {
+  readonly tag: string;
+  readonly startedMs: number;
+  /** Infinite while the call is open. */
+  latencyMs: number;
+  error: OpError | undefined;
+  /** The hosts whose application code has run the call. */
+  readonly hosts: Set<number>;
+}
+
+const KEYS = 64;
+/** Calls arrive in groups at random times, this far apart on average. */
+const ARRIVAL_MS = 20;
+/** How long after its timeout a call may end. */
+const LATE_MS = 400;
+
+export class LoadRun extends SystemRun {
+  /** By tag. */
+  readonly calls = new Map<string, LoadCall>();
+  readonly #history = new History();
+  readonly #finalContent = new Map<string, string>();
+  readonly #idleSessions: ShardSession[] = [];
+  #connected: { readonly objects: ObjectClient; readonly shards: ShardClient; readonly kvShard: ShardId } | undefined;
+  #openCalls = 0;
+
+  /** Starts four hosts and a master, with one kv shard and a keyspace, and connects the clients. */
+  static async open(seed: number, given: Partial<SystemOptions> = {}, objectShards = 1): Promise<LoadRun> {
+    const size = { hosts: 4, masters: 1, zones: 0, shards: 1, voters: 3, snapshotEntries: 0, catchUpEntries: 1_000 };
+    const calm = { rttMs: 100, downAfterMs: 5_000, faults: [], balance: false, goneForever: false };
+    const run = new LoadRun(drawOptions(seed, { ...size, ...calm, ...given }));
+    run.system.kvOf = (number) => costlyKv(run.#chargeOn(number));
+    run.system.objects = {
+      appOf: (number) => objectApp(OBJECTS_APP, [defineJournal(run.#chargeOn(number))]),
+      serve: (host) => void objectCalls(host, { commandLimitMs: 0 }),
+    };
+    run.clients.stop();
+    await run.begin();
+    await run.#createKeyspace(objectShards);
+    await run.connect();
+    return run;
+  }
+
+  get openCalls(): number {
+    return this.#openCalls;
+  }
+
+  /** Later calls use new clients, which know nothing of earlier calls. */
+  async connect(): Promise<void> {
+    const { world, apiAddresses } = this.system;
+    const access = this.system.clientAccess();
+    const objects = await world.until(connectWith(access, apiAddresses, {}));
+    const shards = new ShardClient(await world.until(ShardRegistry.open(apiAddresses, access)));
+    this.#connected = { objects, shards, kvShard: this.shardOf("read") };
+  }
+
+  /** The first shard that serves this kind of call. */
+  shardOf(kind: CallKind): ShardId {
+    const app = isOfObjects(kind) ? OBJECTS_APP : "kv";
+    return defined(
+      records(this)?.find(({ spec }) => spec.app === app),
+      `a shard of ${app}`,
+    ).shardId;
+  }
+
+  /** Starts one call. */
+  call(spec: CallSpec): LoadCall {
+    const { world } = this.system;
+    const tag = tagOf(this.calls.size, spec.costMs);
+    const open = { latencyMs: Number.POSITIVE_INFINITY, error: undefined, hosts: new Set<number>() };
+    const call: LoadCall = { ...spec, ...open, tag, startedMs: world.nowMs };
+    this.calls.set(tag, call);
+    this.#record(call).catch((error: unknown) => this.fail(`C1: ${call.kind} ${tag} threw ${String(error)}`));
+    return call;
+  }
+
+  /** Starts calls at a fixed mean rate while `forMs` pass. Some of them may still be open afterwards. */
+  async offer(perSecond: number, forMs: number, specOf: () => CallSpec): Promise<LoadCall[]> {
+    const { world } = this.system;
+    const calls: LoadCall[] = [];
+    for (const beganMs = world.nowMs; world.nowMs - beganMs < forMs; ) {
+      await world.run(2 * ARRIVAL_MS * world.random.next());
+      while (calls.length < ((world.nowMs - beganMs) * perSecond) / 1_000) calls.push(this.call(specOf()));
+    }
+    return calls;
+  }
+
+  /** Waits for all open calls. */
+  async settle(): Promise<void> {
+    await this.system.world.when("C2: all calls end", () => this.#openCalls === 0);
+  }
+
+  /** Checks the invariants. Call it after the faults have ended. */
+  async verify(): Promise<void> {
+    await this.settle();
+    await this.#waitUntilHealthy();
+    const readFinal = async (key: string): Promise<void> => {
+      this.#finalContent.set(key, await this.#read(key, "", 30_000));
+    };
+    await this.system.world.until(
+      Promise.all([...new Set(this.#history.operations.map(({ key }) => key))].map(readFinal)),
+    );
+    for (const problem of this.#history.problems(this.#finalContent)) this.fail(`C1: ${problem}`);
+    const { problem } = this.result();
+    assert.ok(problem === "", problem);
+  }
+
+  /** Known only after `verify`. */
+  wasApplied({ tag }: LoadCall): boolean {
+    return [...this.#finalContent.values()].some((content) => content.includes(tag));
+  }
+
+  #chargeOn(number: number): Charge {
+    return (tag, costMs) => {
+      this.calls.get(tag)?.hosts.add(number);
+      this.system.block(number, costMs);
+    };
+  }
+
+  async #createKeyspace(shards: number): Promise<void> {
+    const { world } = this.system;
+    const { store } = defined(this.system.leader(), "a leading master").master;
+    await world.when("the feature level allows keyspaces", () => store.view().featureLevel >= 4);
+    const settings = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries: 0, compactionOverhead: 5 };
+    const members = { voters: 3, nonVotings: 0, witnesses: 0 };
+    const spec = { name: "main", app: OBJECTS_APP, ...members, placement: [], region: "", settings };
+    await world.until(store.propose({ kind: "createKeyspace", spec, shardIds: new Array(shards).fill(0), atMs: 0 }));
+    await world.when("the keyspace has its shards", () => store.view().shards.size >= this.options.shards + shards);
+    await this.#waitUntilHealthy();
+  }
+
+  async #waitUntilHealthy(): Promise<void> {
+    const { world, timing } = this.system;
+    for (const endMs = world.nowMs + 30 * timing.downMs; whyNotWhole(this) !== ""; ) {
+      assert.ok(world.nowMs < endMs, whyNotWhole(this));
+      await world.run(timing.reportIntervalMs);
+    }
+  }
+
+  async #record(call: LoadCall): Promise<void> {
+    const { world } = this.system;
+    const { kind, tag, timeoutMs } = call;
+    const isRead = kind === "query" || kind === "read";
+    const key = `${isOfObjects(kind) ? "object" : "kv"}-${call.key ?? world.random.int(KEYS)}`;
+    const operation = this.#history.begin(isRead ? "read" : "append", key, isRead ? "" : tag);
+    this.#openCalls += 1;
+    try {
+      if (isRead) operation.seen = await this.#read(key, tag, timeoutMs);
+      else operation.lengthAfter = await this.#append(operation, call);
+      this.#history.end(operation, "ok", "");
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      call.error = error;
+      this.#history.end(operation, isRead || error.outcome === "rejected" ? "no" : "maybe", error.message);
+    } finally {
+      this.#openCalls -= 1;
+    }
+    call.latencyMs = world.nowMs - call.startedMs;
+    world.note(`${tag} ${operation.outcome}`);
+    // Opening a session has its own timeout, and so has connecting for a proposal without a session.
+    const limitMs = (kind === "session" || kind === "propose" ? 2 : 1) * (timeoutMs + LATE_MS);
+    if (call.latencyMs > limitMs) this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
+  }
+
+  async #read(key: string, tag: string, timeoutMs: number): Promise<string> {
+    if (key.startsWith("object")) return await this.#journal(key, timeoutMs).content(tag);
+    const { shards, kvShard } = defined(this.#connected, "connected clients");
+    const query = Buffer.concat([encodeKvQuery({ op: "get", key: kvBytes(key) }), kvBytes(tag)]);
+    const answer = defined(await shards.read(kvShard, query, { timeoutMs }), "an answer of kv");
+    return Buffer.from(decodeKvAnswer(answer).bytes).toString();
+  }
+
+  async #append({ key, value }: Operation, { kind, timeoutMs }: CallSpec): Promise<number> {
+    if (kind === "command") return await this.#journal(key, timeoutMs).append(value);
+    const { shards, kvShard } = defined(this.#connected, "connected clients");
+    const command = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+    if (kind === "propose") return decodeKvNumber((await shards.propose(kvShard, command, { timeoutMs })).data);
+    const session = this.#idleSessions.pop() ?? (await shards.withSession(kvShard, { timeoutMs }));
+    try {
+      return decodeKvNumber((await session.propose(command, { timeoutMs })).data);
+    } finally {
+      this.#idleSessions.push(session);
+    }
+  }
+
+  #journal(key: string, timeoutMs: number) {
+    const { objects } = defined(this.#connected, "connected clients");
+    return objects.object<ReturnType<typeof defineJournal>>("journal", key, { timeoutMs });
+  }
+}
+
+function isOfObjects(kind: CallKind): boolean {
+  return kind === "command" || kind === "query";
+}

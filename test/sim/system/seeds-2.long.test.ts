@@ -1,0 +1,10 @@
+/** Seeds of the whole system; see seeds-1.integration.test.ts. */
+import { test } from "node:test";
+import { FIRST_SEED } from "../../kit/volume.js";
+import { runSystemSeeds } from "./seed-tests.js";
+
+const FIRST = FIRST_SEED + 25;
+
+test(`M1–M9, V1–V7: seeds from ${FIRST} on of the whole system`, async () => {
+  await runSystemSeeds(FIRST, 15);
+});

@@ -1,0 +1,134 @@
+/**
+ * Splits in the whole system: a process dies at each step, and seeded faults do the rest. No slot ever has two shards
+ * that take commands (M13), each has one again afterwards (V9), and every call and message counts once (V6).
+ * For more seeds: npm run sim -- system-splits --seeds 200.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MasterView, openSplits } from "../../../master/db/index.js";
+import { MASTER_SERVICE } from "../../../shared/wire/index.js";
+import { volume } from "../../kit/volume.js";
+import { adminOf } from "./admin.js";
+import { drawOptions, keyspaceOptions } from "./options.js";
+import { SystemRun, systemRun } from "./seeded-run.js";
+
+async function begun(seed: number): Promise<SystemRun> {
+  const calm = { hosts: 4, zones: 0, faults: [], goneForever: false, balance: false, rttMs: 150, downAfterMs: 10_000 };
+  const run = new SystemRun(drawOptions(seed, { ...keyspaceOptions(seed), ...calm, shards: 0 }));
+  await run.begin();
+  return run;
+}
+
+function dbOf({ system }: SystemRun): MasterView | undefined {
+  return system.leader()?.master.store.view();
+}
+
+/** The stage of the open split, and the step of its operation while it is prepared. */
+function stepOf(run: SystemRun): string {
+  const db = dbOf(run);
+  const [split] = db === undefined ? [] : openSplits(db);
+  const operation = db?.operations.get(split?.splitId ?? 0);
+  return split?.stage === "preparing" ? (operation?.steps[operation.step]?.kind ?? "") : (split?.stage ?? "");
+}
+
+/** Resolves to the parent when a new split has reached the step. */
+async function splitUntil(run: SystemRun, step: string): Promise<number> {
+  const { world, timing } = run.system;
+  const keyspace = run.keyspace ?? assert.fail();
+  for (let tries = 0; stepOf(run) === ""; tries++) {
+    assert.ok(tries < 200, "the masters take no split");
+    await world.run(timing.reportIntervalMs);
+    await world.until(keyspace.orderSplit(false));
+  }
+  if (step === "aborted") {
+    await world.when("the parent is sealed", () => stepOf(run) === "createChildren");
+    keyspace.cancelSplit();
+  }
+  await world.when(`the split is at ${step}`, () => stepOf(run) === step);
+  return openSplits(dbOf(run) ?? assert.fail())[0]?.shardId ?? 0;
+}
+
+async function untilEnded(run: SystemRun): Promise<void> {
+  const { world, timing } = run.system;
+  for (let ms = 0; run.keyspace?.whyBusy() !== "" && run.result().problem === ""; ms += timing.reportIntervalMs) {
+    assert.ok(ms < 20 * timing.downMs, run.keyspace?.whyBusy());
+    await world.run(timing.reportIntervalMs);
+  }
+}
+
+async function assertCalm(run: SystemRun): Promise<void> {
+  await run.calm().catch((error: unknown) => run.fail(String(error)));
+  const { problem, log } = run.result();
+  assert.equal(problem, "", log.slice(-40).join("\n"));
+}
+
+function hostsOf({ system, ledger }: SystemRun, shardId: number, state: string): number[] {
+  const voters = [...(ledger.newest(shardId)?.voters ?? [])];
+  const chosen = voters.filter(([id, hostId]) => ledger.stats(hostId, shardId, id)?.state === state);
+  return chosen.map(([, hostId]) => system.numberOf(hostId));
+}
+
+const VICTIMS: Readonly<Record<string, (run: SystemRun, parent: number) => readonly number[]>> = {
+  "the leading master": ({ system }) => [system.leader()?.number ?? assert.fail()],
+  "the host of the parent's leader": (run, parent) => hostsOf(run, parent, "leader"),
+  "every process": ({ system }) => system.cluster.machines.map(({ number }) => number),
+};
+
+for (const [at, [who, victims]] of Object.entries(VICTIMS).entries()) {
+  test(`${who} dies at each step of a split, and comes back`, async () => {
+    const run = await begun([1, 2, 7][at] ?? 1);
+    for (const step of ["aborted", "freeze", "createChildren", "published"]) {
+      const numbers = victims(run, await splitUntil(run, step));
+      assert.ok(numbers.length > 0);
+      for (const number of numbers) run.kill(number);
+      await run.system.world.run(3_000);
+      for (const number of numbers) run.system.start(number);
+      await untilEnded(run);
+    }
+    await assertCalm(run);
+    assert.ok(run.result().splits > 0 && run.result().abortedSplits > 0);
+  });
+}
+
+test("a split does not wait for a voter that has died, and leaves no child without it", async () => {
+  const run = await begun(2);
+  const [follower = -1] = hostsOf(run, await splitUntil(run, "freeze"), "follower");
+  run.kill(follower);
+  await untilEnded(run);
+  const { state, note, createdAtMs, updatedAtMs } =
+    dbOf(run)?.history.find(({ kind }) => kind === "split") ?? assert.fail();
+  assert.deepEqual([state, run.result().splits], ["failed", 0]);
+  assert.match(note, /does not answer; shard \d keeps its objects/);
+  assert.ok(updatedAtMs - createdAtMs < 6_000, `aborted after ${updatedAtMs - createdAtMs} ms`);
+  await assertCalm(run);
+});
+
+test("a retired shard can be deleted once it has lost its quorum, and its children go on", async () => {
+  const run = await begun(2);
+  const { system } = run;
+  const shardId = await splitUntil(run, "published");
+  await untilEnded(run);
+  const ask = adminOf(system);
+  await assert.rejects(ask(MASTER_SERVICE.deleteShard, { shardId }), /deleted with its keyspace/);
+  for (const [replicaId, hostId] of run.ledger.newest(shardId)?.voters ?? []) {
+    const host = system.host(hostId) ?? assert.fail();
+    await system.world.until(host.stopReplica(shardId, replicaId).then(() => host.removeData(shardId, replicaId)));
+  }
+  await system.world.run(system.timing.downMs);
+  const { shards } = await ask(MASTER_SERVICE.listShards, { unhealthyOnly: true });
+  assert.match(shards[0]?.reason ?? "", new RegExp(`^retired: .* run drumline shard delete ${shardId}$`));
+  assert.equal((await system.world.until(ask(MASTER_SERVICE.deleteShard, { shardId }))).deleted, true);
+  await assertCalm(run);
+});
+
+test("M13, V6, V9: seeds of the whole system with splits", async () => {
+  const count = volume(2, 4);
+  let splits = 0;
+  // Faults prevent every split in about half of the seeds.
+  for (let seed = 1; seed <= count || (splits < count && seed <= 5 * count); seed++) {
+    const { problem, log, ...result } = await systemRun(seed, keyspaceOptions(seed));
+    assert.equal(problem, "", `npm run sim -- system-splits --seed ${seed}\n${log.slice(-60).join("\n")}`);
+    splits += result.splits;
+  }
+  assert.ok(splits >= count, `${splits} splits`);
+});

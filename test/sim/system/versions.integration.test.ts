@@ -1,0 +1,336 @@
+/**
+ * Feature levels with real masters and hosts on virtual time. A host plays an older version by reporting that version,
+ * sending its build in the handshake, and ignoring the level in the masters' replies.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createShards } from "../../../master/api/create-shards.js";
+import type { Command } from "../../../master/db/index.js";
+import { deriveTiming } from "../../../master/detect/index.js";
+import { Master } from "../../../master/loop/index.js";
+import { levelLines, type PlanView } from "../../../master/plan/index.js";
+import { hostList } from "../../../master/views/views.js";
+import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
+import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
+import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { type NodeHostOptions, noOpSession, readIdentity } from "../../../nodehost/index.js";
+import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
+import type { TransportFactory } from "../../../nodehost/transport/tcp-transport.js";
+import type { Bus } from "../../../shared/bus/port.js";
+import { silentLogger } from "../../../shared/env/env.js";
+import { FEATURE_LEVEL, PEER_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
+import { seedsOf } from "../../kit/volume.js";
+import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
+
+const DEPLOYMENT = 7;
+const TIMING = deriveTiming(5_000);
+const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 5 };
+const HOSTS = [0, 1, 2];
+const SPARE = 3;
+const MASTER = 4;
+/** Longer than a master's warm-up, and than the time after which a host is down. */
+const QUIET_MS = 2 * TIMING.downMs;
+const PUT = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("b") });
+
+type Version = keyof typeof OLDER | "today";
+
+const OLDER = { "0.3": { version: "0.3.0", featureLevel: 3 }, "0.4": { version: "0.4.0", featureLevel: 4 } } as const;
+const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL)} or later`;
+
+function withBuildOf(version: keyof typeof OLDER, make: TransportFactory | undefined): TransportFactory {
+  return (setup) => {
+    const build = { ...OLDER[version], requiredLevel: 0 };
+    const hello = () => ({ ...setup.hello(), build });
+    return make?.({ ...setup, hello }) ?? assert.fail("a simulated network");
+  };
+}
+
+class Deployment {
+  readonly cluster: SimCluster;
+  readonly warnings: string[] = [];
+  readonly #broker: SimBroker;
+  readonly #ids = new Map<number, string>();
+  readonly #buses = new Map<number, Bus>();
+  #master: Master | undefined;
+  #starts = 0;
+
+  constructor(seed = 1) {
+    const warn = (fields: object, text: string) => void this.warnings.push(`${text} ${JSON.stringify(fields)}`);
+    this.cluster = new SimCluster({ seed, hosts: MASTER + 1, logger: () => ({ ...silentLogger, warn }) });
+    this.#broker = new SimBroker({ env: this.cluster.env });
+  }
+
+  /** Starts the hosts with these versions, a master, and a shard on three hosts. */
+  static async begin(versions: readonly Version[], seed = 1): Promise<Deployment> {
+    const deployment = new Deployment(seed);
+    for (const [number, version] of versions.entries()) await deployment.start(number, version);
+    await deployment.startMaster();
+    await deployment.run();
+    await deployment.createShard(3);
+    await deployment.run();
+    return deployment;
+  }
+
+  get master(): Master {
+    return this.#master ?? assert.fail("no master runs");
+  }
+
+  get level(): number {
+    return this.master.store.view().featureLevel;
+  }
+
+  get view(): PlanView {
+    return this.master.loop.view() ?? assert.fail("the master does not lead");
+  }
+
+  hostId(number: number): string {
+    return this.#ids.get(number) ?? "";
+  }
+
+  run(forMs = QUIET_MS): Promise<void> {
+    return this.cluster.world.run(forMs);
+  }
+
+  commit(command: Command): Promise<number> {
+    return this.cluster.world.until(this.master.store.commit(command));
+  }
+
+  createShard(voters: number) {
+    const { master } = this;
+    const context = { env: master.options.env, master, settings: SETTINGS, signal: new AbortController().signal };
+    const members = { voters, nonVotings: 0, witnesses: 0, placement: [] };
+    const request = { key: `of-${voters}`, app: "kv", name: "", count: 1, dryRun: false, shardId: 0, ...members };
+    return this.cluster.world.until(createShards(context, request));
+  }
+
+  async startMaster(): Promise<void> {
+    this.stop(MASTER);
+    const { env, dataDir, rttMs, files, factories, raftAddress } = this.cluster.newProcess(
+      this.cluster.machine(MASTER),
+    );
+    const members = [{ replicaId: 1, raftAddress, apiAddress: "master.sim:7501" }];
+    const place = { raftAddress, members, dataDir, rttMs, host: { files, factories } };
+    const opening = Master.open({ env, bus: this.#bus(MASTER), deploymentId: DEPLOYMENT, timing: TIMING, ...place });
+    this.#master = await this.cluster.world.until(opening);
+  }
+
+  stop(number: number): void {
+    this.cluster.crash(number);
+    void this.#buses.get(number)?.close();
+  }
+
+  /** Replaces the process of a host. */
+  async start(number: number, version: Version): Promise<void> {
+    this.stop(number);
+    const process = this.cluster.newProcess(this.cluster.machine(number));
+    const nats = this.#bus(number);
+    const { reportIntervalMs, peerEvidenceMs: peerSilenceMs } = TIMING;
+    const older = version === "today" ? "0.4" : version;
+    const client: MasterClientFactory = ({ learnFeatureLevel: _, ...host }) => {
+      const options = { bus: nats, env: process.env, host, deploymentId: DEPLOYMENT, reportIntervalMs };
+      const real = new NatsMasterClient({ ...options, onPushed: () => {} });
+      const send = real.sendNodeHostInfo.bind(real);
+      real.sendNodeHostInfo = (url, info, call) => send(url, { ...info, ...OLDER[older] }, call);
+      return real;
+    };
+    const master = { nats, reportIntervalMs, peerSilenceMs };
+    const factories = { ...process.factories, transport: withBuildOf(older, process.factories.transport) };
+    const own: Partial<NodeHostOptions> =
+      version === "today" ? { master } : { factories, master: { ...master, client } };
+    const opening = this.cluster.openHost(number, { ...process, deploymentId: DEPLOYMENT, apps: [KV], ...own });
+    this.#ids.set(number, (await this.cluster.world.until(opening)).hostId);
+  }
+
+  #bus(number: number): Bus {
+    this.#starts += 1;
+    const bus = this.#broker.createBus(`process-${this.#starts}`);
+    this.#buses.set(number, bus);
+    return bus;
+  }
+
+  levelsOfHosts(): (number | undefined)[] {
+    return HOSTS.map((number) => this.cluster.machine(number).host?.featureLevelOf(SHARD));
+  }
+
+  /** Writes through the first host, and returns how far each host has applied afterwards. */
+  async write(): Promise<number[]> {
+    await this.cluster.world.until(this.cluster.host(0).syncPropose(noOpSession(SHARD), PUT));
+    await this.run(1_000);
+    return HOSTS.map((number) => this.cluster.host(number).appliedIndex(SHARD));
+  }
+
+  /** The level that a version must know to open the directory of a host; 0 if any version can. */
+  async storedLevel(number: number): Promise<number> {
+    return (
+      (await this.cluster.world.until(readIdentity(this.cluster.machine(number).disk, "/data")))?.featureLevel ?? 0
+    );
+  }
+}
+
+test("the level rises with the last host, and hosts keep it without their masters", async () => {
+  const deployment = await Deployment.begin(["today", "today", "0.4"]);
+  assert.equal(deployment.level, 4);
+  assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [4, 4]);
+  assert.equal(await deployment.storedLevel(0), 4, "0.4 can still open the directory");
+  const note = `holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`;
+  assert.deepEqual(levelLines(deployment.view), [`host-2.sim:7500: ${note}`]);
+  assert.deepEqual(
+    hostList(deployment.view).hosts.map(({ reason }) => reason),
+    ["", "", note],
+  );
+  assert.equal(deployment.warnings.filter((line) => line.includes(note)).length, 1);
+
+  deployment.stop(2);
+  await deployment.startMaster();
+  await deployment.run();
+  assert.equal(deployment.level, 4, "a silent host with members may return as it was");
+  await deployment.start(2, "today");
+  await deployment.run(3 * TIMING.reportIntervalMs);
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
+  assert.deepEqual(levelLines(deployment.view), []);
+  assert.equal(await deployment.storedLevel(0), FEATURE_LEVEL);
+
+  deployment.stop(MASTER);
+  await deployment.start(0, "today");
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
+});
+
+test("a host outside the upgrade window gets no replicas, lets no level rise, and is named with the ways out", async () => {
+  const deployment = await Deployment.begin(["today", "today", "today", "0.3"]);
+  assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [2, 0]);
+  await assert.rejects(deployment.createShard(4), /with a version that is too old/);
+  assert.match(
+    levelLines(deployment.view).join("\n"),
+    /^host-3\.sim:7500: too old: it runs version 0\.3\.0, .* one release at a time, or stop all processes [^\n]*$/,
+  );
+  assert.equal(new Set(await deployment.write()).size, 1, "the other hosts work");
+  await deployment.start(SPARE, "0.4");
+  await deployment.run();
+  assert.equal(deployment.level, PEER_LEVEL_MIN);
+  await deployment.start(SPARE, "today");
+  await deployment.run();
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
+});
+
+test("a paused scheduler keeps the level; a removed host, or a dead one without members, does not", async () => {
+  const deployment = await Deployment.begin(["0.4", "today", "today"]);
+  await deployment.start(SPARE, "0.4");
+  deployment.stop(0);
+  await deployment.run();
+  assert.equal(deployment.view.db.placedCounts.get(deployment.hostId(0)) ?? 0, 0, "its member was replaced");
+  assert.equal(deployment.level, 4, "the spare host is old");
+  const scheduler = { kind: "setScheduler", reason: "", atMs: 0 } as const;
+  await deployment.commit({ ...scheduler, paused: true });
+  await deployment.start(SPARE, "today");
+  await deployment.run();
+  assert.equal(deployment.level, 4);
+  await deployment.commit({ ...scheduler, paused: false });
+  await deployment.run(TIMING.reportIntervalMs);
+  assert.equal(deployment.level, FEATURE_LEVEL);
+
+  const other = await Deployment.begin(["0.4", "today", "today"]);
+  other.stop(0);
+  await other.commit({ kind: "removeHost", hostId: other.hostId(0), reason: "", atMs: 0 });
+  await other.run();
+  assert.equal(other.level, FEATURE_LEVEL, "although nothing can replace its member");
+});
+
+test("new masters wait for a host before they raise the level, so old hosts can follow", async () => {
+  const deployment = new Deployment();
+  await deployment.startMaster();
+  await deployment.run();
+  assert.equal(deployment.level, 2);
+  await deployment.start(0, "today");
+  await deployment.cluster.world.when("it is registered", () => deployment.view.db.hosts.size === 1);
+  assert.equal(deployment.level, FEATURE_LEVEL);
+  await deployment.run(TIMING.reportIntervalMs / 2);
+  await deployment.cluster.world.when("the masters plan", () => deployment.view.detector.mayPlan);
+  await deployment.createShard(1);
+  await deployment.cluster.world.when("the replica runs", () => deployment.cluster.host(0).engineStats().replicas > 0);
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
+});
+
+test("after the rise an old host gets no replicas", async () => {
+  const deployment = await Deployment.begin(["today", "today", "today"]);
+  await deployment.start(SPARE, "0.4");
+  await deployment.run();
+  await assert.rejects(deployment.createShard(4), /with a version that is too old/);
+  deployment.stop(2);
+  await deployment.run();
+  assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
+  assert.deepEqual(levelLines(deployment.view), [
+    `host-3.sim:7500: refused by other hosts: it runs version 0.4.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
+  ]);
+  await deployment.start(SPARE, "today");
+  await deployment.run();
+  assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 1);
+});
+
+test("an old host that is connected when the level rises gets no further entry, until it is upgraded", async () => {
+  const deployment = await Deployment.begin(["today", "today", "0.4"]);
+  await deployment.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
+  await deployment.run();
+  const [first = 0, second, old = 0] = await deployment.write();
+  assert.ok(first === second && old < first, `applied ${first}, ${second} and ${old}`);
+  await deployment.start(2, "0.4");
+  await deployment.run();
+  assert.ok(deployment.cluster.host(2).appliedIndex(SHARD) <= old);
+  assert.match(deployment.warnings.join("\n"), new RegExp(`a peer refuses this host.*DL_ERR_VERSION.*${INSTALL}`));
+  await deployment.start(2, "today");
+  await deployment.run();
+  assert.equal(new Set(await deployment.write()).size, 1);
+});
+
+test("whatever the order of upgrades, returns and crashes: no host is at the new level while an old member runs", async () => {
+  for (const seed of seedsOf(1, 30)) {
+    const deployment = await Deployment.begin(["0.4", "0.4", "0.4"], seed);
+    const { world } = deployment.cluster;
+    /** The version that is installed on each machine, also while its host is down. */
+    const installed: Version[] = ["0.4", "0.4", "0.4"];
+    while (deployment.level < FEATURE_LEVEL) {
+      const number = world.random.int(HOSTS.length);
+      const dice = world.random.int(10);
+      if (dice === 0) await deployment.startMaster();
+      else if (dice < 3) deployment.stop(number);
+      else {
+        // Operators go back only while another host keeps the way open.
+        const mayReturn = installed.some((version, other) => other !== number && version === "0.4");
+        installed[number] = dice === 3 && mayReturn ? "0.4" : "today";
+        await deployment.start(number, installed[number]);
+      }
+      await deployment.run(world.random.int(2 * TIMING.downMs));
+      const highest = Math.max(deployment.level, ...deployment.levelsOfHosts().map((level) => level ?? 0));
+      assert.ok(highest < FEATURE_LEVEL || !installed.includes("0.4"), `seed ${seed}: the new level with ${installed}`);
+    }
+  }
+});
+
+test("without masters a shard has the lowest level of its members' hosts, and the release before is not refused", async () => {
+  const cluster = new SimCluster({ hosts: 3 });
+  const { world } = cluster;
+  const levels = () => HOSTS.map((number) => cluster.machine(number).host?.featureLevelOf(SHARD));
+  for (const number of [0, 1]) await world.until(cluster.openHost(number));
+  const process = cluster.newProcess(cluster.machine(2));
+  const factories = { ...process.factories, transport: withBuildOf("0.4", process.factories.transport) };
+  await world.until(cluster.openHost(2, { ...process, factories }));
+  assert.deepEqual(levels(), [1, 1, 1], "no replica runs");
+  await cluster.startKv(3);
+  await world.run(2_000);
+  assert.deepEqual(levels().slice(0, 2), [4, 4]);
+
+  await world.until(cluster.host(0).level.keep(FEATURE_LEVEL));
+  assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, FEATURE_LEVEL);
+  await world.until(cluster.host(0).syncPropose(noOpSession(SHARD), PUT));
+  await world.run(1_000);
+  assert.equal(cluster.host(2).appliedIndex(SHARD), cluster.host(0).appliedIndex(SHARD));
+
+  cluster.crash(2);
+  await world.until(cluster.openHost(2, { apps: [KV] }));
+  await world.run(2_000);
+  const leaderId = cluster.host(0).getLeaderId(SHARD)?.leaderId ?? 0;
+  assert.equal(levels()[leaderId - 1], FEATURE_LEVEL);
+
+  const alone = await SimCluster.open({ hosts: 1 }, 1);
+  await alone.world.run(1_000);
+  assert.equal(alone.host(0).featureLevelOf(SHARD), FEATURE_LEVEL);
+});
