@@ -5,8 +5,8 @@
  */
 "use strict";
 
-const problem = require("./node-version.cjs")(process.versions.node);
-if (problem === "") require("./command.cjs");
+const problem = require("./launcher/node-version.cjs")(process.versions.node);
+if (problem === "") require("./launcher/command.cjs");
 else {
   process.stderr.write(`drumline: ${problem}\n`);
   process.exitCode = 1;

@@ -13,11 +13,11 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import problemOfNode from "../node-version.cjs";
+import problemOfNode from "../launcher/node-version.cjs";
 import { build, Failure, npmCommand, root } from "./build.mjs";
 import { withProgress } from "./progress.mjs";
 
-// All child processes inherit this; deploy/command.cjs gives the reason.
+// All child processes inherit this; deploy/launcher/command.cjs gives the reason.
 process.env.UV_THREADPOOL_SIZE ??= "16";
 
 /**

@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { NodeHost } from "../../nodehost/index.js";
 import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { Access } from "../../shared/access/index.js";
-import { startEmbeddedBroker } from "../../shared/bus/index.js";
+import { startEmbeddedBroker } from "../../shared/broker/embedded-broker.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";

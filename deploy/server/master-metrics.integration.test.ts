@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Master } from "../../master/loop/index.js";
 import type { Plan } from "../../master/plan/index.js";
 import type { Metrics } from "../../shared/env/env.js";
-import { atOnce, type Sliced } from "../../shared/sliced.js";
+import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { updateMasterMetrics } from "./master-metrics.js";
 

@@ -6,7 +6,7 @@
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areFirstSlots,

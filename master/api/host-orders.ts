@@ -7,7 +7,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { DISCOVER_SUBJECT, deltaSubject, reportSubject } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { Slicer } from "../../shared/env/slicer.js";
+import { Slicer } from "../../shared/scheduling/slicer.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
 import { logSumOf, ReportSums } from "../../shared/types/report-sums.js";
 import {

@@ -12,10 +12,10 @@ import {
   resultSubject,
 } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import { FEATURE_LEVEL, HOSTS_LEVEL_MIN } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
-import type { Priority } from "../../shared/env/slicer.js";
-import { atOnce, type Sliced } from "../../shared/sliced.js";
+import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
+import type { Priority } from "../../shared/scheduling/slicer.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../test/sim/planner/planner-world.js";

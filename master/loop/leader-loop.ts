@@ -6,8 +6,8 @@
  * carry the (lineage, term) of the leadership under which they were planned.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText, isOpError } from "../../shared/errors.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";

@@ -8,9 +8,9 @@ import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../
 import { signedBus } from "../../shared/bus/signed-bus.js";
 import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";

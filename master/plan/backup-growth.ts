@@ -2,7 +2,7 @@
  * Forecasts how far the files of shards on disk grow during a backup. LMDB reuses no page while a reader is open, so
  * every change takes new pages until its shard is saved. Any replica may be the one that is read.
  */
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { storageOf } from "../../shared/types/storage.js";

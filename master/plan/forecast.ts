@@ -3,7 +3,7 @@
  * not leave, whether there is room), of the absence of hosts (which shards would lose their quorum), and of a changed
  * spec. It must use the planner's own rules.
  */
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";

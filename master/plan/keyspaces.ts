@@ -2,7 +2,7 @@
  * Creates the shards that keyspaces lack. Each command names its range, so a repeated one creates nothing, and a
  * keyspace becomes complete whatever interrupts its creation.
  */
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";
 import { placeShard } from "./placement/placement.js";
 import { commit } from "./repair/host-requests.js";

@@ -11,7 +11,7 @@
  * Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
 
-import { atOnce, type Sliced } from "../../shared/sliced.js";
+import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
 import { balance } from "./balance/balance.js";

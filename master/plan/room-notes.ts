@@ -1,6 +1,6 @@
 /** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
 
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import { bytesText } from "../../shared/text/size-text.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";

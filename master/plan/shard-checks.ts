@@ -7,7 +7,7 @@
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";

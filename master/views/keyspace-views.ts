@@ -3,7 +3,7 @@
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
 
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import { spanText } from "../../shared/text/duration.js";
 import {
   AHEAD_RATE,

@@ -2,7 +2,7 @@
 
 import { OpError } from "../../shared/errors.js";
 import { NONE } from "../../shared/lazy-list.js";
-import type { Sliced } from "../../shared/sliced.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";

@@ -1,7 +1,7 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/env/slicer.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import {
   type ClusterInfo,
   CONTROL_LEVEL,

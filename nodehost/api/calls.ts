@@ -4,12 +4,12 @@
  */
 
 import type { Env } from "../../shared/env/env.js";
-import type { JobLimit, MemoryGate } from "../../shared/env/shard-queue.js";
-import { SLOW_RUN_MS } from "../../shared/env/slow-calls.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytes, inputList } from "../../shared/input/input-bytes.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import type { JobLimit, MemoryGate } from "../../shared/scheduling/shard-queue.js";
+import { SLOW_RUN_MS } from "../../shared/scheduling/slow-calls.js";
 import {
   type Index,
   isSafeUint,

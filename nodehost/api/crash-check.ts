@@ -1,5 +1,5 @@
 /**
- * Reads the data of the replicas that have started unchecked after a crash (shared/lmdb/use-mark.ts). It takes the place
+ * Reads the data of the replicas that have started unchecked after a crash (nodehost/lmdb/use-mark.ts). It takes the place
  * of a check before their start, so it runs even if the periodic check (data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";

@@ -5,9 +5,9 @@
  * Invariant: a host reads one replica at a time.
  */
 import { type Counter, type Env, pause } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { detailOf, errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { Index } from "../../shared/types/ids.js";
 import { CHECK_DATA } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";

@@ -4,10 +4,10 @@
  */
 
 import type { MetricFamily } from "../../shared/env/env.js";
-import type { JobLimit, MemoryGate } from "../../shared/env/shard-queue.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
+import type { JobLimit, MemoryGate } from "../../shared/scheduling/shard-queue.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";

@@ -14,12 +14,12 @@
 
 import { createHash } from "node:crypto";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import { ShardQueue } from "../../shared/env/shard-queue.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { LookUp } from "../../shared/objects/port.js";
+import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";

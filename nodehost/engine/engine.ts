@@ -4,13 +4,13 @@
  */
 
 import { pause, type TimerHandle } from "../../shared/env/env.js";
-import { Slicer } from "../../shared/env/slicer.js";
-import { SlowCalls } from "../../shared/env/slow-calls.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder } from "../../shared/raft/block.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
+import { Slicer } from "../../shared/scheduling/slicer.js";
+import { SlowCalls } from "../../shared/scheduling/slow-calls.js";
 import { ChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";

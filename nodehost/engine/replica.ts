@@ -5,11 +5,11 @@
  */
 
 import { PHRASES } from "../../shared/codec/older-peers.js";
-import { ShardQueue } from "../../shared/env/shard-queue.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
 import type { WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";

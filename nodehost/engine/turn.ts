@@ -2,7 +2,7 @@
  * One turn of the host: all ready replicas go through the same phases together, so that one append and one buffer per
  * peer carry the work of all of them. A turn never waits for the log.
  */
-import { SLOW_RUN_MS, type SlowCalls } from "../../shared/env/slow-calls.js";
+import { SLOW_RUN_MS, type SlowCalls } from "../../shared/scheduling/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
 import type { WalQueue } from "./common/wal-queue.js";

@@ -8,8 +8,8 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import type { CallLimits } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
-import type { OverloadMeter } from "../../shared/env/overload-meter.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { isSafeUint, type TimeMs } from "../../shared/types/ids.js";
 import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
 import {

@@ -1,6 +1,6 @@
 /**
  * CheckpointStore on LMDB. It has a few rows and is written rarely, when segments change or replicas are removed, never
- * by an append. The files are verified before LMDB opens them (shared/lmdb), because LMDB may crash the process on
+ * by an append. The files are verified before LMDB opens them (nodehost/lmdb), because LMDB may crash the process on
  * damaged ones.
  *
  * Each value has a CRC over key and value. The first row has the number of rows and the sum of their CRCs, because a
@@ -10,7 +10,7 @@ import { existsSync } from "node:fs";
 import { open, type RootDatabase } from "lmdb";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, walkLmdb } from "../../shared/lmdb/index.js";
+import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, walkLmdb } from "../lmdb/index.js";
 import type { CheckpointChange, CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 
 const CRC_BYTES = 4;

@@ -3,8 +3,8 @@
  * events of the state machine. It lives as long as that machine.
  */
 
-import { CallSlices } from "../../shared/env/call-slices.js";
 import type { ErrorCode } from "../../shared/errors.js";
+import { CallSlices } from "../../shared/scheduling/call-slices.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { Admission } from "./calls/admission.js";
 import { Calls } from "./calls/calls.js";

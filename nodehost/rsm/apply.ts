@@ -12,11 +12,11 @@
  * - An on-disk machine whose update meets damage is halted, not failed: its replica still stores entries and votes.
  */
 import { defined } from "../../shared/assert.js";
-import type { Priority } from "../../shared/env/slicer.js";
 import type { OpError } from "../../shared/errors.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import { HASH_IN_STEPS, type HashedInSteps } from "../../shared/sliced.js";
+import { HASH_IN_STEPS, type HashedInSteps } from "../../shared/scheduling/sliced.js";
+import type { Priority } from "../../shared/scheduling/slicer.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";

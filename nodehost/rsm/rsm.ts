@@ -11,10 +11,10 @@
  * - Nothing runs after a MachineFailure. A halted machine is neither read, saved nor synced.
  */
 import { assert } from "../../shared/assert.js";
-import type { Priority } from "../../shared/env/slicer.js";
 import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
+import type { Priority } from "../../shared/scheduling/slicer.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { Applier } from "./apply.js";

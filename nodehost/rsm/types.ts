@@ -6,10 +6,10 @@
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import type { Slicer } from "../../shared/env/slicer.js";
 import { OpError } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
+import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";

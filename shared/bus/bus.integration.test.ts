@@ -8,8 +8,8 @@ import { type BusSetup, busSuite } from "../../nodehost/testkit/bus/suite.js";
 import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-server.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { TestCa } from "../../test/kit/certificates.js";
+import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { createRealEnv } from "../env/real-env.js";
-import { startEmbeddedBroker } from "./embedded-broker.js";
 import { createNatsBus } from "./nats-bus.js";
 import { signedBus } from "./signed-bus.js";
 

@@ -1,5 +1,4 @@
-/** Exports of this folder: the control channel with its implementations, the embedded broker, and subject names. */
-export { startEmbeddedBroker } from "./embedded-broker.js";
+/** Exports of this folder: the control channel with its implementations, and subject names. */
 export { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 export type { Bus } from "./port.js";
 export { publicServer } from "./server-address.js";

@@ -12,11 +12,11 @@ import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-
 import { RawClient } from "../../test/kit/bus/raw-nats-client.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { type EmbeddedBroker, type EmbeddedBrokerOptions, startEmbeddedBroker } from "../broker/embedded-broker.js";
 import type { Logger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { type EmbeddedBroker, type EmbeddedBrokerOptions, startEmbeddedBroker } from "./embedded-broker.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus, BusStatus } from "./port.js";
 import { parseServer, serverText } from "./server-address.js";

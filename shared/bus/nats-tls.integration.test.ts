@@ -5,9 +5,9 @@ import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { startTlsServer } from "../../test/kit/bus/tls-server.js";
 import { TestCa } from "../../test/kit/certificates.js";
+import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { type Logger, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { startEmbeddedBroker } from "./embedded-broker.js";
 import { createNatsBus, type NatsTlsOptions } from "./nats-bus.js";
 import { identityOf } from "./server-address.js";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
+import { InterestTrie } from "../broker/broker-interest.js";
 import { isOpError } from "../errors.js";
-import { InterestTrie } from "./broker-interest.js";
 import {
   DISCOVER_SUBJECT,
   hostSubject,

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SlowCalls } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
 import { LINES_PER_PERIOD, LineBudget } from "./line-budget.js";
-import { SlowCalls } from "./slow-calls.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];

@@ -6,7 +6,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { openLmdb } from "../lmdb/index.js";
+import { openLmdb } from "../../nodehost/lmdb/index.js";
 import { createRealFiles, diskSpace } from "./real-files.js";
 
 test("directories and files are not readable by other users of the machine", async (t) => {

@@ -63,7 +63,7 @@ export function startChild(program: URL, instance: number, listener: ChildListen
   };
 }
 
-/** The size of the thread pool must be set before Node starts; see deploy/command.cjs. */
+/** The size of the thread pool must be set before Node starts; see deploy/launcher/command.cjs. */
 function environment(): NodeJS.ProcessEnv {
   return { UV_THREADPOOL_SIZE: "16", ...process.env };
 }

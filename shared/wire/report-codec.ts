@@ -5,7 +5,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
-import { atOnce, type Sliced } from "../sliced.js";
+import { atOnce, type Sliced } from "../scheduling/sliced.js";
 import { REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
 import type {
   ApplyTrouble,

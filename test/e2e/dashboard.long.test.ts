@@ -11,7 +11,7 @@ import { createDashboard, type MasterPage } from "../../master/dashboard/index.j
 import type { ObservationImage } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { Slicer } from "../../shared/env/slicer.js";
+import { Slicer } from "../../shared/scheduling/slicer.js";
 import { bigDeployment, hostIdOf } from "../kit/big-deployment.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { HANG_MS } from "../kit/wait.js";

@@ -17,7 +17,7 @@ import { returnedBy } from "../../shared/objects/handle.js";
 import { type Operations, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
-import type { NextStep } from "../../shared/sliced.js";
+import type { NextStep } from "../../shared/scheduling/sliced.js";
 import { ONLY_DELETES } from "../../shared/types/capacity.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { VirtualWorld } from "./virtual-world.js";

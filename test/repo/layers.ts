@@ -12,6 +12,7 @@ export interface Layer {
   readonly packages: readonly string[];
 }
 
+/** Code without I/O, time or randomness, which every layer may import. */
 const PURE = [
   "shared/types/",
   "shared/codec/",
@@ -19,7 +20,6 @@ const PURE = [
   "shared/text/",
   "shared/backoff.ts",
   "shared/clock-votes.ts",
-  "shared/key-gaps.ts",
   "shared/pick.ts",
   "shared/sorted-keys.ts",
   "shared/raft/",
@@ -29,24 +29,34 @@ const PURE = [
   "shared/assert.ts",
   "shared/lazy-list.ts",
   "shared/lazy-map.ts",
-  "shared/sliced.ts",
+  "shared/scheduling/sliced.ts",
   "shared/version.ts",
   "shared/config/timing.ts",
 ];
+/** Everything that must be pure. source.test.ts checks the code, and that biome.json restricts the same files. */
+export const PURE_CODE = [
+  ...PURE,
+  "nodehost/objects/table/key-gaps.ts",
+  "nodehost/raft/",
+  "master/db/",
+  "master/detect/",
+  "master/plan/",
+];
 /** Files with types of the environment and of ports, without code. */
 const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
-const SLICER = "shared/env/slicer.ts";
-const CALL_QUEUES = ["shard-queue", "queue-wait", "overload-meter"].map((name) => `shared/env/${name}.ts`);
+const SLICER = "shared/scheduling/slicer.ts";
+const CALL_QUEUES = ["shard-queue", "queue-wait", "overload-meter"].map((name) => `shared/scheduling/${name}.ts`);
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
 /** A host without its services. */
-const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
+const API = ["shared/", ...ENGINE, "nodehost/lmdb/", "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
 const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts", "nodehost/backups.ts"];
 const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
 /** Objects know their host only by the interface in object-host.ts. */
 const OBJECTS_HOST = [
   "shared/",
+  "nodehost/lmdb/",
   ...RSM_TYPES,
   "nodehost/engine/index.ts",
   "nodehost/api/call-options.ts",
@@ -65,8 +75,14 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: "shared/env/",
     may: [...PURE, "shared/patches/empty-context.ts"],
-    packages: [...NODE, "@node-rs/crc32", "pino"],
+    packages: [...NODE, "@node-rs/crc32"],
   },
+  {
+    folder: "shared/scheduling/",
+    may: [...PURE, ...PORTS, "shared/env/line-budget.ts"],
+    packages: ["node:async_hooks"],
+  },
+  { folder: "shared/broker/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: NODE },
   { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
   {
@@ -88,6 +104,7 @@ export const LAYERS: readonly Layer[] = [
       ...PURE,
       ...PORTS,
       "shared/env/",
+      "shared/scheduling/",
       "shared/wire/grpc-status.ts",
       "shared/wire/call-memory.ts",
       "shared/wire/channel.ts",
@@ -101,7 +118,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },
   { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
   {
-    folder: "shared/lmdb/",
+    folder: "nodehost/lmdb/",
     may: [...PURE, ...PORTS, "shared/files/", "shared/env/heap.ts"],
     packages: [...NODE, "lmdb"],
   },
@@ -148,7 +165,7 @@ export const LAYERS: readonly Layer[] = [
     may: [...PURE, "nodehost/rsm/", "shared/env/real-env.ts"],
     packages: ["node:worker_threads", "node:os"],
   },
-  { folder: "nodehost/logdb/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  { folder: "nodehost/logdb/", may: ["shared/", "nodehost/lmdb/"], packages: [...NODE, "lmdb"] },
   { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "nodehost/engine/",
@@ -158,7 +175,7 @@ export const LAYERS: readonly Layer[] = [
       ...ENGINE_PORTS,
       SLICER,
       ...CALL_QUEUES,
-      "shared/env/slow-calls.ts",
+      "shared/scheduling/slow-calls.ts",
       "nodehost/raft/",
       "nodehost/rsm/",
     ],
@@ -183,18 +200,22 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
   {
     folder: "nodehost/apps/kv-disk/",
-    may: [...PURE, ...PORTS, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
+    may: [...PURE, ...PORTS, ...RSM_TYPES, "nodehost/apps/", "nodehost/lmdb/"],
     packages: [...NODE, "lmdb"],
   },
   { folder: "nodehost/objects/", may: OBJECTS_HOST, packages: NODE },
-  { folder: "nodehost/objects/table/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  { folder: "nodehost/objects/table/", may: ["shared/", "nodehost/lmdb/"], packages: [...NODE, "lmdb"] },
   {
     // Every replica must compute the same from the log, so this is without the application, clients, and the network.
     folder: "nodehost/objects/state/",
     may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
     packages: ["node:util", "node:zlib"],
   },
-  { folder: "nodehost/objects/run/", may: [...OBJECTS_HOST, ...objects("state")], packages: NODE },
+  {
+    folder: "nodehost/objects/run/",
+    may: [...OBJECTS_HOST, ...objects("state"), "nodehost/objects/table/key-gaps.ts"],
+    packages: NODE,
+  },
   { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
   { folder: "nodehost/objects/effects/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
   { folder: "nodehost/objects/admin/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
@@ -252,7 +273,7 @@ export const LAYERS: readonly Layer[] = [
     // Runs the servers.
     folder: "deploy/cli/process/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
-    packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC, "esbuild", "pino"],
   },
   {
     // Locks an archive as a host locks its directory.
@@ -271,10 +292,10 @@ export const LAYERS: readonly Layer[] = [
 /** Packages that only these files may import, whatever their layer allows. */
 export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
-  lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
+  lmdb: /^(nodehost\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
   ws: /^shared\/web\/gateway\/(connection|gate)\.ts$/,
-  pino: /^shared\/env\/pino-logger\.ts$/,
+  pino: /^deploy\/cli\/process\/pino-logger\.ts$/,
   "prom-client": /^deploy\/server\/process-metrics\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
 };

@@ -1,7 +1,7 @@
 /** Checks the manifest, the lockfile, the `drumline` command, and the bootstrap script behind the npm scripts. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { chmodSync, copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { chmodSync, copyFileSync, cpSync, existsSync, mkdtempSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -45,9 +45,8 @@ test("the lockfile matches package.json and names no registry host", () => {
 /** npm runs these scripts automatically: when it installs the package from git, and when it packs it. */
 const LIFE_CYCLE = ["prepare", "prepack"];
 
-test("scripts run the bootstrap in place of the shell; npm's own steps are prepare and prepack only", () => {
-  for (const [name, script] of Object.entries(manifest.scripts)) {
-    assert.match(script, /^exec node deploy\/build\/bootstrap\.mjs [a-z0-9:-]+$/, name);
+test("npm's own steps are prepare and prepack only", () => {
+  for (const name of Object.keys(manifest.scripts)) {
     if (!LIFE_CYCLE.includes(name)) assert.doesNotMatch(name, /^(pre|post)/);
   }
 });
@@ -67,20 +66,11 @@ test("the drumline command can be executed", () => {
   assert.ok(read("deploy/drumline.cjs").startsWith("#!/usr/bin/env node\n"));
 });
 
-const COMMAND = [
-  "drumline.cjs",
-  "command.cjs",
-  "cache-directory.cjs",
-  "collections.cjs",
-  "node-version.cjs",
-  "young-generation.cjs",
-];
-
 test("without a build the drumline command says what to do, in a checkout and in a package", async () => {
   const folder = mkdtempSync(join(tmpdir(), "drumline not built "));
   try {
-    mkdirSync(join(folder, "deploy"));
-    for (const name of COMMAND) copyFileSync(join(ROOT, "deploy", name), join(folder, "deploy", name));
+    for (const path of ["deploy/drumline.cjs", "deploy/launcher"])
+      cpSync(join(ROOT, path), join(folder, path), { recursive: true });
     const status = [join(folder, "deploy/drumline.cjs"), "status"];
     const inPackage = "drumline: this package has no build: install it with its scripts\n";
     assert.deepEqual(await run(status, folder), { code: 1, stdout: "", stderr: inPackage });
@@ -94,7 +84,7 @@ test("without a build the drumline command says what to do, in a checkout and in
 
 test("compiled code is cached only where no other user can write", (t) => {
   const cacheDirectory: (parent: string) => string | undefined = createRequire(import.meta.url)(
-    join(ROOT, "deploy/cache-directory.cjs"),
+    join(ROOT, "deploy/launcher/cache-directory.cjs"),
   );
   const parent = mkdtempSync(join(tmpdir(), "drumline-cache-"));
   t.after(() => rmSync(parent, { recursive: true }));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { posix } from "node:path";
 import { test } from "node:test";
-import { CLOSED_FOLDERS, LAYERS, layerOf, ONE_DOOR, packageOf, SIDE_DOORS } from "./layers.js";
+import { CLOSED_FOLDERS, LAYERS, layerOf, ONE_DOOR, PURE_CODE, packageOf, SIDE_DOORS } from "./layers.js";
 import { codeFiles, codeOnly, findLines, importsOf, isTest, read, textFiles } from "./scan.js";
 
 const ts = codeFiles().filter((path) => path.endsWith(".ts"));
@@ -95,13 +95,10 @@ test("replaceable packages are imported in one place", () => {
   );
 });
 
-const PURE_FOLDERS = /^(shared\/(types|codec|input|text|raft)|nodehost\/raft|master\/(db|detect|plan))\//;
-const PURE_FILES =
-  /^shared\/(errors|kinds|limits|assert|backoff|clock-votes|key-gaps|pick|sorted-keys|config\/timing)\.ts$/;
-
 /** Files in pure folders that may be asynchronous, with the reason. All other rules for pure folders apply to them. */
 const ASYNC_IN_PURE = new Map([
   ["master/db/machine.ts", "implements the engine's snapshot methods, whose signatures are asynchronous"],
+  ["shared/scheduling/sliced.ts", "declares the type of an asynchronous step"],
 ]);
 
 test("gRPC channels are made by GrpcClient, which avoids proxies and ends its sockets", () => {
@@ -115,7 +112,7 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
     /\b(setTimeout|setInterval|setImmediate|queueMicrotask|console|process|Buffer|Date|Math\.random|performance)\b/;
   none(
     product
-      .filter((path) => PURE_FOLDERS.test(path) || PURE_FILES.test(path))
+      .filter((path) => PURE_CODE.some((prefix) => path.startsWith(prefix)))
       .flatMap((path) => {
         const code = codeOnly(read(path));
         const waits = ASYNC_IN_PURE.has(path) ? [] : findLines(path, code, asynchronous, "not synchronous");
@@ -124,16 +121,23 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
   );
 });
 
+test("the linter restricts the globals of all pure code", () => {
+  const [restricted] = JSON.parse(read("biome.json")).overrides;
+  assert.deepEqual(
+    restricted.includes,
+    PURE_CODE.map((prefix) => (prefix.endsWith("/") ? `${prefix}**` : prefix)),
+  );
+});
+
 /** Files that may use real time, with the reason. All other code gets time, timers and random numbers from its Env. */
 const REAL_TIME = new Map([
   ["shared/env/plain-env.ts", "is the real environment"],
-  ["shared/access/grpc-client.ts", "waits for real connections"],
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],
   ["shared/objects/value.ts", "makes the Dates of values, from given times"],
-  ["shared/lmdb/check-process.ts", "waits for a real child process"],
-  ["shared/lmdb/page-cache.ts", "samples the page faults of a real process"],
-  ["shared/lmdb/live-reader.ts", "is a child process that reads a real disk"],
+  ["nodehost/lmdb/check-process.ts", "waits for a real child process"],
+  ["nodehost/lmdb/page-cache.ts", "samples the page faults of a real process"],
+  ["nodehost/lmdb/live-reader.ts", "is a child process that reads a real disk"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/access/grpc-client.ts", "runs in applications, over real connections"],

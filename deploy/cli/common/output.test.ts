@@ -1,8 +1,8 @@
 /** Text that callers choose, such as keys and error texts, neither controls the terminal nor adds lines. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createPinoLogger } from "../../../shared/env/pino-logger.js";
 import { OpError } from "../../../shared/errors.js";
+import { createPinoLogger } from "../process/pino-logger.js";
 import { failureText } from "./failure.js";
 import { Output } from "./output.js";
 

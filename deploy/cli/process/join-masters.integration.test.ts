@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
-import { publicServer, startEmbeddedBroker } from "../../../shared/bus/index.js";
+import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
+import { publicServer } from "../../../shared/bus/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";

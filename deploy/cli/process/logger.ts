@@ -2,9 +2,9 @@
  * Loggers for long-running processes. Separate from output.ts, so that other commands do not load the logging library.
  */
 import type { Logger } from "../../../shared/env/env.js";
-import { createPinoLogger, type LogLevel } from "../../../shared/env/pino-logger.js";
 import { escaped } from "../common/escape.js";
 import type { Output } from "../common/output.js";
+import { createPinoLogger, type LogLevel } from "./pino-logger.js";
 
 /** Writes JSON lines with --json, otherwise readable text. */
 export function loggerOf(output: Output, level: LogLevel): Logger {

@@ -1,5 +1,5 @@
 /** `drumline broker`: runs the embedded broker, for development. Production uses nats-server. */
-import { startEmbeddedBroker } from "../../../shared/bus/index.js";
+import { startEmbeddedBroker } from "../../../shared/broker/embedded-broker.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";

@@ -1,4 +1,4 @@
-/** The heap that the `drumline` command gives its servers (deploy/young-generation.cjs). Only Node 23 and later change it. */
+/** The heap that the `drumline` command gives its servers (deploy/launcher/young-generation.cjs). Only Node 23 and later change it. */
 import assert from "node:assert/strict";
 import { type StdioOptions, spawn } from "node:child_process";
 import { once } from "node:events";

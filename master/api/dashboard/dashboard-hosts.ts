@@ -1,7 +1,7 @@
 /** Dashboard queries about hosts: the cells of the map, pages of rows, and single hosts. */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import { hostsShown } from "../../views/views.js";

@@ -5,7 +5,7 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import { growthOf } from "../../db/index.js";
 import { explainGrowth } from "../../plan/index.js";

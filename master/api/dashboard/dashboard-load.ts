@@ -1,6 +1,6 @@
 /** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
 
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { type LoadCurves, writeWeight } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";

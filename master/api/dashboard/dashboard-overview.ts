@@ -1,8 +1,8 @@
 /** The overview page of the dashboard, and the header of every page. */
 
-import type { Slicer } from "../../../shared/env/slicer.js";
 import { pick } from "../../../shared/pick.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { Slicer } from "../../../shared/scheduling/slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";

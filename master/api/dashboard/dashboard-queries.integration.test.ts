@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ObservationImage } from "../../detect/index.js";
 import { waitsText } from "../../plan/index.js";

@@ -16,7 +16,7 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
 import { hostLook, hostName, hostPage } from "./dashboard-hosts.js";

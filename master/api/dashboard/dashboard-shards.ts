@@ -4,7 +4,7 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";

@@ -1,6 +1,6 @@
 /** Validates the answer of a planner module. One invalid placement means a bug, so the whole answer is refused. */
 import type { ManagedShard, PlannerInput } from "../../../shared/client/masters/index.js";
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;

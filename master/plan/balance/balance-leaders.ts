@@ -5,7 +5,7 @@
  * The counts in reports lag behind. So this works in rounds, and after each round waits until all hosts have reported
  * again. A shard whose leadership was transferred is not balanced again for `coolMs`.
  */
-import { filterSliced, type Sliced } from "../../../shared/sliced.js";
+import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

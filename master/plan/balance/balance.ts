@@ -7,7 +7,7 @@
  * moves as done.
  */
 
-import { filterSliced, type Sliced } from "../../../shared/sliced.js";
+import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import { compareInTable, retirementOf } from "../../db/index.js";

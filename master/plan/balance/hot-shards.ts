@@ -9,7 +9,7 @@
  *   and moving it back would not help.
  * - The numbers of leaders stay even. If they would not, a quiet shard moves the other way.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardFacts } from "../shard-status.js";
 import {

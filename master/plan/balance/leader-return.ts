@@ -6,7 +6,7 @@
  * Invariants: a host that has recently crashed or keeps failing gets nothing here. Each replica is offered the leadership
  * once per return of any host, so a host that gives its leaders away again is not fed in a loop.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { openSplits, retirementOf, type ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

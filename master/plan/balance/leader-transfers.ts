@@ -4,7 +4,7 @@
  * current state only.
  */
 
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";

@@ -5,7 +5,7 @@
  * replicas that free the resource, only as many as are needed, and never to a worse spread. Only a shard whose members
  * are all live is moved, because its quorum would otherwise depend on the new member.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, placesOf, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

@@ -6,7 +6,7 @@
  * and the numbers of members never change. A replica or leadership does not return to a host within `coolMs`, so a
  * module that changes its mind all the time causes a limited number of copies and elections.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";

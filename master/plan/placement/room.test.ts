@@ -1,7 +1,7 @@
 /** The rule for room, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/sliced.js";
+import { atOnce } from "../../../shared/scheduling/sliced.js";
 import { join, many, moves } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";

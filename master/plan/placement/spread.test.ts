@@ -1,7 +1,7 @@
 /** Sites of 2 + 2 + 1 hosts: repairs and drains keep a voter in each, and the masters know the shards that lack one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/sliced.js";
+import { atOnce } from "../../../shared/scheduling/sliced.js";
 import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";

@@ -3,7 +3,7 @@
  * `vary` rule than the hosts in use make necessary. That depends on shard 0 alone, so a shard is checked only when its
  * record or the hosts change, and a quiet shard costs a plan nothing.
  */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
 import { fits, labelOf, parseRules } from "./placement-rules.js";

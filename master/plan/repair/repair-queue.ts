@@ -1,5 +1,5 @@
 /** Opens the operations that shards need, most urgent first, within the copy limits. */
-import type { Sliced } from "../../../shared/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Command } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

@@ -1,5 +1,5 @@
-/** The child process that checks the pairs of a kv-disk table in use (shared/lmdb/live-check.ts). */
-import { checkAsChild, type RecordChecker } from "../../../shared/lmdb/index.js";
+/** The child process that checks the pairs of a kv-disk table in use (nodehost/lmdb/live-check.ts). */
+import { checkAsChild, type RecordChecker } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, ROW_KEY, readRow, type TableRow } from "./pair-codec.js";
 

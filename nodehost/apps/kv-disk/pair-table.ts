@@ -14,8 +14,8 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../../shared/lmdb/index.js";
 import { type ChangeAccount, ChangeBudget, changedPageBytes } from "../../../shared/types/change-budget.js";
+import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {

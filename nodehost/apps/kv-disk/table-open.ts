@@ -1,18 +1,12 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first (shared/lmdb). If the file is suspect, and for a small
+ * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). If the file is suspect, and for a small
  * table after a clean stop, the pairs are also compared with the stored count and hash, to detect missing ones.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
-import {
-  type CheckedLmdb,
-  commitLmdb,
-  type OpenOptions,
-  openCheckedLmdb,
-  withReadAhead,
-} from "../../../shared/lmdb/index.js";
+import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb, withReadAhead } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
 

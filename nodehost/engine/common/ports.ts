@@ -1,9 +1,9 @@
 /** The interfaces that the engine gets from its creator, and those that each replica gets from the engine. */
 
 import type { Env, Logger } from "../../../shared/env/env.js";
-import type { Slicer } from "../../../shared/env/slicer.js";
 import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
+import type { Slicer } from "../../../shared/scheduling/slicer.js";
 import type { ChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { SharedByStores } from "../../../shared/types/storage.js";

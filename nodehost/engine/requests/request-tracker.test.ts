@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
-import { OverloadMeter } from "../../../shared/env/overload-meter.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
+import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
 import { latencyMeters } from "../common/request-latency.js";
 import { NO_REQUESTS, RequestTracker } from "./request-tracker.js";

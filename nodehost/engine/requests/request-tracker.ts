@@ -5,11 +5,11 @@
  * Invariant: only request keys with this replica id and this incarnation count as the replica's own.
  */
 
-import type { OverloadMeter } from "../../../shared/env/overload-meter.js";
-import { QueueWait } from "../../../shared/env/queue-wait.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
+import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
+import { QueueWait } from "../../../shared/scheduling/queue-wait.js";
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";

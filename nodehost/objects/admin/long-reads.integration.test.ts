@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENCE_MS } from "../../../shared/client/hosts/timing.js";
 import { pause } from "../../../shared/env/env.js";
-import { HASH_IN_STEPS } from "../../../shared/sliced.js";
+import { HASH_IN_STEPS } from "../../../shared/scheduling/sliced.js";
 import { SplitShards } from "../../../test/kit/split-shards.js";
 import { defineObject } from "../../objects.js";
 

@@ -14,7 +14,7 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { readMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import type { NextStep } from "../../../shared/sliced.js";
+import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { readCalledKey } from "../state/answers.js";
 import {

@@ -1,7 +1,7 @@
 /** Spreads the calls of one batch over the slices of a shard's queue. */
 
-import type { Job, JobLimit } from "../../../shared/env/shard-queue.js";
 import type { OpError } from "../../../shared/errors.js";
+import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 export interface BatchWork<Call> {

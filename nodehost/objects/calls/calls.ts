@@ -12,8 +12,7 @@
  * call of the batch. A call that need not wait costs no promise of its own. What waits has a method of its
  * own, because V8 allocates the variables of a closure even if its branch is not taken.
  */
-import type { CallSlices } from "../../../shared/env/call-slices.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
+
 import { OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
@@ -26,6 +25,8 @@ import {
   type ObjectCallOptions,
   type Positioned,
 } from "../../../shared/objects/port.js";
+import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type Operated, runOperation, workOfOperation } from "../admin/shard-operations.js";
 import type { Arrival, Executor, MethodCall } from "../run/executor.js";

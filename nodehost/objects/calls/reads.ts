@@ -5,9 +5,6 @@
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
-import type { CallSlices } from "../../../shared/env/call-slices.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
-import { isSlow } from "../../../shared/env/slow-calls.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
@@ -22,6 +19,9 @@ import {
 } from "../../../shared/objects/port.js";
 import { encodeValue, type Tree } from "../../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
+import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import { isSlow } from "../../../shared/scheduling/slow-calls.js";
 import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChanges } from "../admin/feed.js";

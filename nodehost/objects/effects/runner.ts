@@ -13,10 +13,10 @@
  * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
  */
 
-import type { CallSlices } from "../../../shared/env/call-slices.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
+import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { cut } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { failure } from "../run/application.js";

@@ -10,10 +10,6 @@
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
-import type { CallSlices } from "../../../shared/env/call-slices.js";
-import { QueueWait } from "../../../shared/env/queue-wait.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
-import { isSlow, SLOW_RUN_MS } from "../../../shared/env/slow-calls.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
@@ -22,6 +18,10 @@ import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import type { InsideMessage, Message, Origin } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
+import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import { QueueWait } from "../../../shared/scheduling/queue-wait.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
+import { isSlow, SLOW_RUN_MS } from "../../../shared/scheduling/slow-calls.js";
 import type { Accepts } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";

@@ -1,10 +1,11 @@
 /** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
-import type { CallSlices } from "../../../shared/env/call-slices.js";
+
 import type { Env } from "../../../shared/env/env.js";
-import type { JobLimit } from "../../../shared/env/shard-queue.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
+import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import type { JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import { type ShardCapacity, SMALL_WRITE_BYTES, underWayError } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";

@@ -3,12 +3,12 @@
  * outcome. The changes of the last command are tentative until `commit`.
  */
 
-import { KeyGaps } from "../../../shared/key-gaps.js";
 import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, collectionOf, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import { KeyGaps } from "../table/key-gaps.js";
 
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;

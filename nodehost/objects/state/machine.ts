@@ -18,7 +18,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { HASH_IN_STEPS, type NextStep } from "../../../shared/sliced.js";
+import { HASH_IN_STEPS, type NextStep } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, ONLY_DELETES } from "../../../shared/types/capacity.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";

@@ -1,6 +1,7 @@
-/** The child process that checks the records of a DiskStore in use (shared/lmdb/live-check.ts). */
-import { checkAsChild, type RecordChecker } from "../../../shared/lmdb/index.js";
+/** The child process that checks the records of a DiskStore in use (nodehost/lmdb/live-check.ts). */
+
 import { decodeValue } from "../../../shared/objects/value.js";
+import { checkAsChild, type RecordChecker } from "../../lmdb/index.js";
 import { countOf, type Summary } from "./disk-store.js";
 import { decodeRecord } from "./records.js";
 

@@ -8,6 +8,8 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
+import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { changedPageBytes } from "../../../shared/types/change-budget.js";
 import {
   type CheckedLmdb,
   isMostlyFree,
@@ -19,9 +21,7 @@ import {
   pagesOf,
   type RewriteQueue,
   usedBytesOf,
-} from "../../../shared/lmdb/index.js";
-import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { changedPageBytes } from "../../../shared/types/change-budget.js";
+} from "../../lmdb/index.js";
 import { DiskTable, type Totals } from "./disk-table.js";
 import type { ValueKind } from "./port.js";
 import { nameOf, type OnDamage, Records } from "./records.js";

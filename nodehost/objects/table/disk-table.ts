@@ -6,10 +6,10 @@
  * matter whether a read of LMDB sees a transaction that is under way.
  */
 
-import { KeyGaps } from "../../../shared/key-gaps.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
+import { KeyGaps } from "./key-gaps.js";
 import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
 import { NameReader, nameOf, type Records, type StoredRecord } from "./records.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";

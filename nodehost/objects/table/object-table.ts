@@ -8,7 +8,7 @@
  * a Uint8Array or a long text, rests as a tree. `footprint` counts each value as it rests; the cache counts the rest.
  */
 
-import type { NextStep } from "../../../shared/sliced.js";
+import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import { firstOf, type KeyRange, merged, SortedKeys } from "../../../shared/sorted-keys.js";
 import { pageGapOf } from "../../../shared/types/heap.js";
 import { type Footprint, Footprints } from "./footprint.js";

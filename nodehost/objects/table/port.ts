@@ -6,7 +6,7 @@
  * Invariant: values are never changed in place, so a view may share them with its table.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
-import type { NextStep } from "../../../shared/sliced.js";
+import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
 export interface Entry<Value> {

@@ -13,8 +13,8 @@ import { crc32 } from "node:zlib";
 import type { Transaction } from "lmdb";
 import { crc32OfRange, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../../shared/lmdb/index.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
+import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../lmdb/index.js";
 
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;

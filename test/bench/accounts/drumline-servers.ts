@@ -50,8 +50,9 @@ export function drumline(name: string, home: string, shards?: number | "auto"): 
 
 /** The command would give its servers these variables. Here it cannot, because each has an IPC channel to this process. */
 export function serverVariablesOf(home: string): Record<string, string> {
-  const file = join(home, "deploy", "young-generation.cjs");
-  return (existsSync(file) ? createRequire(file)(file).serverVariables() : undefined) ?? {};
+  // Releases up to 0.8 have no folder `launcher`.
+  const file = ["launcher", ""].map((folder) => join(home, "deploy", folder, "young-generation.cjs")).find(existsSync);
+  return (file !== undefined ? createRequire(file)(file).serverVariables() : undefined) ?? {};
 }
 
 /**

@@ -1,9 +1,9 @@
 /** The simulated LMDB answers as the real one does, and a crash keeps only whole transactions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type CheckedLmdb, openCheckedLmdb } from "../../../nodehost/lmdb/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../../shared/env/env.js";
-import { type CheckedLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 import { tempDir } from "../../kit/temp.js";
 import { VirtualWorld } from "../../kit/virtual-world.js";
 import { SimLmdb } from "./sim-lmdb.js";

@@ -6,8 +6,8 @@
  * so a crash loses the transaction, or keeps it without an acknowledgment.
  */
 import assert from "node:assert/strict";
+import type { CheckedLmdb, openCheckedLmdb } from "../../../nodehost/lmdb/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
-import type { CheckedLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 
 /** Longest time of each step of a commit, and of a read on another thread. */
 const COMMIT_MS = 10;

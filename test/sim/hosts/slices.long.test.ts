@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { envOf } from "../../../nodehost/objects/host.js";
-import { HASH_IN_STEPS, type NextStep, type Sliced } from "../../../shared/sliced.js";
+import { HASH_IN_STEPS, type NextStep, type Sliced } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";
 
 const SHARDS = [1, 2, 3, 4, 5, 6];

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { orderShard, type SplitHost } from "../../../nodehost/agent/split-requests.js";
 import { splitObjects } from "../../../nodehost/objects/admin/split-orders.js";
 import { defineObject } from "../../../nodehost/objects.js";
-import { Slicer } from "../../../shared/env/slicer.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
+import { Slicer } from "../../../shared/scheduling/slicer.js";
 import { ELSEWHERE, SplitShards } from "../../kit/split-shards.js";
 
 const Box = defineObject("box", {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forecastDrain, roomNotes } from "../../../master/plan/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
-import { atOnce } from "../../../shared/sliced.js";
+import { atOnce } from "../../../shared/scheduling/sliced.js";
 import { volume } from "../../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noOpSession } from "../../../nodehost/index.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { kvPut, SHARD } from "../hosts/sim-cluster.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";

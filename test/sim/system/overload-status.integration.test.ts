@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { overloadNotes } from "../../../master/views/overload-notes.js";
 import { hostList } from "../../../master/views/views.js";
-import { ShardQueue } from "../../../shared/env/shard-queue.js";
+import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { SHARD } from "../hosts/sim-cluster.js";
 import { drawOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";

@@ -5,10 +5,10 @@ import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from "nod
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { keyOf } from "../../nodehost/apps/kv-disk/pair-codec.js";
-import { PairTable } from "../../nodehost/apps/kv-disk/pair-table.js";
+import { silentLogger } from "../../shared/env/env.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { silentLogger } from "../env/env.js";
+import { keyOf } from "../apps/kv-disk/pair-codec.js";
+import { PairTable } from "../apps/kv-disk/pair-table.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
 import { readRecords } from "./live-reader.js";
 import { WalkStep } from "./walk-steps.js";

@@ -6,7 +6,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
-import { LIMITS } from "../limits.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { CheckRequest } from "./live-reader.js";
 import { firstError, verdictOf, type Walked } from "./walk.js";
 import { WalkStep } from "./walk-steps.js";

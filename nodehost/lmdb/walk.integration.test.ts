@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import { readdir, readFile, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { LIMITS } from "../../shared/limits.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { LIMITS } from "../limits.js";
 import { openCheckedLmdb, openLmdb, walkLmdb } from "./index.js";
 import { WalkStep } from "./walk-steps.js";
 

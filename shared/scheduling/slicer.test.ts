@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
-import type { Sliced } from "../sliced.js";
-import { noMetrics } from "./env.js";
+import { noMetrics } from "../env/env.js";
+import type { Sliced } from "./sliced.js";
 import { type Priority, Slicer } from "./slicer.js";
 
 const STEP_MS = 0.25;

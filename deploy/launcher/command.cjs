@@ -10,7 +10,7 @@ const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 const cacheDirectory = require("./cache-directory.cjs");
-const { collectBuffersYoung, limitGarbageWithDataOnDisk } = require("./collections.cjs");
+const { collectBuffersYoung, limitGarbageWithDataOnDisk } = require("./gc-flags.cjs");
 const { isServer, limitYoungGeneration } = require("./young-generation.cjs");
 
 limitYoungGeneration();
@@ -24,7 +24,7 @@ process.env.UV_THREADPOOL_SIZE ??= "16";
 const cache = process.env.NODE_COMPILE_CACHE ?? cacheDirectory(tmpdir());
 if (cache !== undefined) enableCompileCache?.(cache);
 
-const root = join(__dirname, "..");
+const root = join(__dirname, "..", "..");
 const main = join(root, "dist", "deploy", "cli", "main.js");
 if (!existsSync(main)) {
   // In a checkout the user has to build; a package without dist was packed or installed without its build scripts.

@@ -1,4 +1,5 @@
-/** Long work in small steps. The `Slicer` (env/slicer.ts) shares the event loop between such work and calls. */
+/** Long work in small steps. The `Slicer` (slicer.ts) shares the event loop between such work and calls. */
+// biome-ignore-all lint/style/noRestrictedGlobals: this file only declares the types of asynchronous steps
 
 /** Yields after each step, which should take a millisecond at most. Other events may happen at any `yield`. */
 export type Sliced<T> = Generator<void, T, undefined>;

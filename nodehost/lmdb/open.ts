@@ -8,8 +8,8 @@ import { open as openFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { type Key, open, type RootDatabase } from "lmdb";
-import { isDiskFull, systemCode } from "../errors.js";
-import { isError } from "../kinds.js";
+import { isDiskFull, systemCode } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
 import { fullDisk } from "./commit.js";
 import { lmdbOptions } from "./options.js";
 

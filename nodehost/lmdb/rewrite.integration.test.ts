@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { type Logger, silentLogger } from "../env/env.js";
 import { type CheckedLmdb, commitLmdb, openCheckedLmdb } from "./index.js";
 
 const RECORDS = 2_000;

@@ -9,8 +9,8 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import { isOpError } from "../errors.js";
-import type { SharedByStores } from "../types/storage.js";
+import { isOpError } from "../../shared/errors.js";
+import type { SharedByStores } from "../../shared/types/storage.js";
 import { HostResources } from "./host-resources.js";
 import { checkLiveLmdb, type LiveCheck } from "./live-check.js";
 import { type Coding, openLmdb } from "./open.js";
@@ -18,7 +18,7 @@ import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewrit
 import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
 
-/** For deploy/collections.cjs. Only the command may change the flags of its process. */
+/** For deploy/launcher/gc-flags.cjs. Only the command may change the flags of its process. */
 const OPENED = channel("drumline:disk-store-opened");
 
 export interface CheckedLmdb {

@@ -9,9 +9,9 @@
 import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import type { Env } from "../env/env.js";
-import { errorText } from "../errors.js";
-import { diskSpace } from "../files/real-files.js";
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import { diskSpace } from "../../shared/files/real-files.js";
 import { commitLmdb } from "./commit.js";
 import { openLmdb } from "./open.js";
 import { withReadAhead } from "./read-ahead.js";

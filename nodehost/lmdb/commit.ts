@@ -9,8 +9,8 @@
 import { open, rm } from "node:fs/promises";
 import { constants } from "node:os";
 import { join } from "node:path";
-import { isDiskFull, OpError } from "../errors.js";
-import { isError } from "../kinds.js";
+import { isDiskFull, OpError } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
 import type { UseMark } from "./use-mark.js";
 
 /**

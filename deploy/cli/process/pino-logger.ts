@@ -3,8 +3,8 @@
  * itself logs nothing unless the application passes a logger.
  */
 import { type DestinationStream, destination, type Logger as PinoInstance, pino, stdTimeFunctions } from "pino";
-import { escapeJson } from "../codec/json-text.js";
-import type { Logger } from "./env.js";
+import { escapeJson } from "../../../shared/codec/json-text.js";
+import type { Logger } from "../../../shared/env/env.js";
 
 export type LogLevel = "debug" | "info" | "warn" | "error";
 

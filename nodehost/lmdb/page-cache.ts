@@ -7,7 +7,7 @@
  * Invariant: this only affects speed. It ignores every error, and no byte that it reads reaches a caller.
  */
 import { open, stat } from "node:fs/promises";
-import { availableMemoryBytes } from "../env/heap.js";
+import { availableMemoryBytes } from "../../shared/env/heap.js";
 
 /** Counting faults is a system call that visits every thread. */
 const SAMPLE_MS = 10;

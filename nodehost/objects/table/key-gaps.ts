@@ -5,7 +5,7 @@
  *
  * Invariants: gaps do not overlap. The owner calls `reveal` or `clear` when a key in a gap must be found in the source.
  */
-import { type KeyRange, SortedKeys } from "./sorted-keys.js";
+import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
 /** The keys from `from` up to, but without, `to`. */
 interface Gap {

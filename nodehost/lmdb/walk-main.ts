@@ -5,7 +5,7 @@
 import { accessSync, constants, writeSync } from "node:fs";
 import { join } from "node:path";
 import { ABORT, open, type RootDatabase } from "lmdb";
-import { errorText, isDiskFull } from "../errors.js";
+import { errorText, isDiskFull } from "../../shared/errors.js";
 import { commitLmdb } from "./commit.js";
 import { isSystemFailure, openLmdb } from "./open.js";
 import { lmdbOptions } from "./options.js";

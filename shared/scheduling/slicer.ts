@@ -16,9 +16,9 @@
  */
 
 import { defined } from "../assert.js";
-import type { Sliced } from "../sliced.js";
+import type { Counter, Env, TimerHandle } from "../env/env.js";
 import { CallSlices } from "./call-slices.js";
-import type { Counter, Env, TimerHandle } from "./env.js";
+import type { Sliced } from "./sliced.js";
 
 /** `urgent`: callers wait for the work, or a shard lacks a replica until it ends. */
 export type Priority = "urgent" | "background";

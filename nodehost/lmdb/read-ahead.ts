@@ -8,7 +8,7 @@
  */
 
 import { type FileHandle, open } from "node:fs/promises";
-import { defined } from "../assert.js";
+import { defined } from "../../shared/assert.js";
 import { childrenOf, DEPTH_MAX, type Leaf, leafOf, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
 
 /** A scan needs room for about three windows in the page cache. */

@@ -1,6 +1,6 @@
 /** The log of slow calls. A call that runs for long blocks its host, so it is a warning. One that only waited is not. */
-import type { Logger } from "./env.js";
-import { LineBudget } from "./line-budget.js";
+import type { Logger } from "../env/env.js";
+import { LineBudget } from "../env/line-budget.js";
 
 /** A call is slow if it runs this long. */
 export const SLOW_RUN_MS = 200;

@@ -1,6 +1,6 @@
 /** What the LMDB files of one host share. */
 import type { RootDatabase } from "lmdb";
-import type { SharedByStores } from "../types/storage.js";
+import type { SharedByStores } from "../../shared/types/storage.js";
 import type { IdleChecks } from "./check-process.js";
 import { LargeValueHistory, LargeValueLoader } from "./large-values.js";
 import { PageCache } from "./page-cache.js";

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { keyOf } from "../../nodehost/apps/kv-disk/pair-codec.js";
-import { PairTable } from "../../nodehost/apps/kv-disk/pair-table.js";
 import { tempDir } from "../../test/kit/temp.js";
+import { keyOf } from "../apps/kv-disk/pair-codec.js";
+import { PairTable } from "../apps/kv-disk/pair-table.js";
 import { openLmdb } from "./open.js";
 import { UseMark } from "./use-mark.js";
 

@@ -8,8 +8,8 @@
  * - The queue that has had the least time runs first (start-time fair queuing), so a quiet shard overtakes hot ones.
  */
 
+import type { Env } from "../env/env.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
-import type { Env } from "./env.js";
 import { OverloadMeter } from "./overload-meter.js";
 
 /** The budgets of one round. A write takes about five rounds, so it takes about 25 ms beside one hot shard. */

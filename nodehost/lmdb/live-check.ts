@@ -8,7 +8,7 @@
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
-import { errorText, OpError } from "../errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import { CheckProcess, type IdleChecks } from "./check-process.js";
 import { type Walked, withoutPreloads } from "./walk.js";
 

@@ -13,9 +13,9 @@ import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { errorText, OpError } from "../errors.js";
-import { diskSpace } from "../files/real-files.js";
-import { LIMITS } from "../limits.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { diskSpace } from "../../shared/files/real-files.js";
+import { LIMITS } from "../../shared/limits.js";
 import { WalkStep } from "./walk-steps.js";
 
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
