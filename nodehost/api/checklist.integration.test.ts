@@ -1,7 +1,7 @@
 /**
  * The checklist of the library's calls: the result of each call when everything works, and each documented refusal. All
  * rows share three real hosts in one process. For refusals that depend on timing see requests.test.ts and
- * host-calls.test.ts, which use virtual time.
+ * host-calls.integration.test.ts, which use virtual time.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** When the background check reads which replica, on virtual time. data-reader.test.ts has real files. */
+/** When the background check reads which replica, on virtual time. data-reader.integration.test.ts has real files. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, pause } from "../../shared/env/env.js";

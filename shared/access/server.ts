@@ -10,7 +10,7 @@
  * certificates reconnect automatically.
  *
  * grpc-js has no public way to close one connection, so this file uses two of its members that have no public type.
- * `package.json` pins the version, and `revoked-access.test.ts` fails if they change.
+ * `package.json` pins the version, and `revoked-access.integration.test.ts` fails if they change.
  */
 import type { IncomingMessage } from "node:http";
 import type { Http2Server, Http2Session, ServerHttp2Stream } from "node:http2";

@@ -1,6 +1,6 @@
 /**
  * Records everything that a checkout offers to programs and users: exports, gRPC calls, commands, settings, error
- * codes, metrics. The record of a released commit is test/compat/<commit>/surface.json; surface.test.ts compares the
+ * codes, metrics. The record of a released commit is test/compat/<commit>/surface.json; surface.integration.test.ts compares the
  * product with all of them.
  *
  *   node test/compat/record.mjs <checkout> <file>  writes the record of a built checkout: once per release

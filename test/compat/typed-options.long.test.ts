@@ -1,4 +1,4 @@
-/** What the comparison in surface.test.ts cannot judge, because it does not resolve type parameters. */
+/** What the comparison in surface.integration.test.ts cannot judge, because it does not resolve type parameters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { open } from "../../deploy/server/index.js";

@@ -1,4 +1,4 @@
-/** Rows of the checklist about arguments and configuration; see checklist.test.ts. */
+/** Rows of the checklist about arguments and configuration; see checklist.integration.test.ts. */
 
 import { encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { type NodeHost, noOpSession, Session } from "../../nodehost/index.js";

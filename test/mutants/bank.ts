@@ -1,4 +1,4 @@
-/** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.test.ts). */
+/** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.integration.test.ts). */
 import { CLIENT } from "./bank-client.js";
 import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";

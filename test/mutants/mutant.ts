@@ -25,7 +25,7 @@ export interface Mutant {
   /** The faults that all its seeds then have, separated by commas. Default: each seed draws its own. */
   readonly faults?: string;
   /**
-   * A seed that catches the bug, where the first seeds of the gate do not. The gate runs it too (named-seeds.test.ts).
+   * A seed that catches the bug, where the first seeds of the gate do not. The gate runs it too (named-seeds.integration.test.ts).
    * `npm run mutants -- --only ID` finds one.
    */
   readonly seed?: readonly [Simulator, number];

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { FIRST_SEED } from "../../kit/volume.js";
 import { objectRun } from "./object-run.js";
 
-/** Above the fixed seeds of objects.test.ts. */
+/** Above the fixed seeds of objects.integration.test.ts. */
 const FIRST = FIRST_SEED + 100;
 
 for (let seed = FIRST; seed < FIRST + 10; seed++) {
