@@ -18,7 +18,7 @@ import { blocksOf, linesOf, printedBy, untilPrinted } from "./package/reader.js"
 
 const OBJECT = "The first object";
 const CLUSTER = "Masters, hosts and a repair";
-const GUIDE = "docs/start/getting-started.md";
+const GUIDE = "docs/shards/getting-started.md";
 const UNDER_MASTERS = "Your state machine under masters";
 
 interface Shards {

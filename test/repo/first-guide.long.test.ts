@@ -16,7 +16,7 @@ const LINES_MAX = 50;
 
 /** The first code block of the guide. */
 function example(): string {
-  const [, code = ""] = /```ts\n([\s\S]*?)```/.exec(read("docs/start/getting-started.md")) ?? [];
+  const [, code = ""] = /```ts\n([\s\S]*?)```/.exec(read("docs/shards/getting-started.md")) ?? [];
   assert.ok(code.trimEnd().split("\n").length <= LINES_MAX, `at most ${LINES_MAX} lines`);
   return code;
 }
