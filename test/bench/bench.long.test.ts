@@ -10,7 +10,7 @@ import test from "node:test";
 import { type Figure, type Row, runBench } from "./bench.js";
 import { goVersion, newEnough } from "./peers.js";
 import { DEFAULT_PLAN } from "./plan.js";
-import { BARE } from "./programs.js";
+import { OURS } from "./programs.js";
 import { ratiosOf } from "./report.js";
 import { rowsFor, SCENARIOS } from "./scenarios.js";
 import { Running, unmeasured } from "./system-run.js";
@@ -29,8 +29,8 @@ test("the first seconds are a figure of their own, from the same processes", asy
   const plan = { ...DEFAULT_PLAN, groups: 3, inFlight: 8 };
   const scenarios = rowsFor(["promise"]).map((row) => ({ ...row, plan, firstMs: 100 }));
   const window = { warmupMs: 100, measureMs: 100 };
-  const rows = await runBench({ scenarios, programs: [BARE], repetitions: 1, window, under });
-  const [warm, first] = rows.map(({ figures }) => figures.get("bare"));
+  const rows = await runBench({ scenarios, programs: [OURS], repetitions: 1, window, under });
+  const [warm, first] = rows.map(({ figures }) => figures.get("ours"));
   assert.ok(warm !== undefined && first !== undefined && first.median > 0);
   assert.equal(first.median, warm.measured.firstOpsPerSecond);
   assert.equal(warm.measured.applied, warm.measured.acked);
@@ -47,8 +47,8 @@ test("an acknowledgement is early unless two of three processes flushed before",
 test("a process that ends early is an error of its row, without a figure", async (t) => {
   const under = await mkdtemp(path.join(tmpdir(), "bench-test-"));
   t.after(() => rm(under, { recursive: true, force: true }));
-  const dead = { ...BARE, args: ["-e", "process.exit(3)"] };
-  await assert.rejects(Running.start(dead, DEFAULT_PLAN, under), /a process of bare ended: 3/);
+  const dead = { ...OURS, args: ["-e", "process.exit(3)"] };
+  await assert.rejects(Running.start(dead, DEFAULT_PLAN, under), /a process of ours ended: 3/);
 });
 
 test("a goal without its system is not measured; the others are reached or missed", () => {
@@ -56,7 +56,7 @@ test("a goal without its system is not measured; the others are reached or misse
   assert.ok(scenario !== undefined);
   const figure = (median: number): Figure => ({ median, min: median, max: median, measured: unmeasured() });
   const row = (figures: readonly (readonly [string, number])[], lowerIsBetter = false): Row => ({
-    scenario: { ...scenario, lowerIsBetter, goals: [{ against: "bare", ratio: 0.6 }, DRAGONBOAT] },
+    scenario: { ...scenario, lowerIsBetter, goals: [{ against: "etcd", ratio: 0.6 }, DRAGONBOAT] },
     loadAverage: 0,
     runs: new Map(),
     figures: new Map(figures.map(([name, median]) => [name, figure(median)])),
@@ -67,7 +67,7 @@ test("a goal without its system is not measured; the others are reached or misse
     verdicts(
       row([
         ["ours", 61],
-        ["bare", 100],
+        ["etcd", 100],
       ]),
     ),
     ["reached", "not measured"],
@@ -76,7 +76,7 @@ test("a goal without its system is not measured; the others are reached or misse
     verdicts(
       row([
         ["ours", 59],
-        ["bare", 100],
+        ["etcd", 100],
         ["dragonboat", 20],
       ]),
     ),
@@ -87,7 +87,7 @@ test("a goal without its system is not measured; the others are reached or misse
       row(
         [
           ["ours", 59],
-          ["bare", 100],
+          ["etcd", 100],
           ["dragonboat", 20],
         ],
         true,
@@ -98,7 +98,7 @@ test("a goal without its system is not measured; the others are reached or misse
   assert.deepEqual(
     verdicts(
       row([
-        ["bare", 100],
+        ["etcd", 100],
         ["dragonboat", 20],
       ]),
     ),

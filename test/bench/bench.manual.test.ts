@@ -6,7 +6,7 @@ import * as path from "node:path";
 import test from "node:test";
 import { runBench } from "./bench.js";
 import { DEFAULT_PLAN, type Plan } from "./plan.js";
-import { BARE, bareHash, OURS } from "./programs.js";
+import { OURS } from "./programs.js";
 import { rowJson, table } from "./report.js";
 import { SCENARIOS, type Scenario } from "./scenarios.js";
 import { chart, curve } from "./svg.js";
@@ -20,7 +20,7 @@ function small(id: string, changes: Partial<Plan>): Scenario {
   return {
     ...first,
     id,
-    goals: [{ against: "bare", ratio: 1 }],
+    goals: [{ against: "promise", row: "promise", ratio: 1 }],
     plan: { ...DEFAULT_PLAN, groups: 4, inFlight: 8, ...changes },
   };
 }
@@ -40,11 +40,11 @@ test("rows of every shape run on real processes, which apply every acknowledged 
     { ...small("mix", { readShare: 0.5, kind: "memory" }), only: ["ours"] },
     { ...small("grpc", { groups: 1 }), only: ["ours"], env: { BENCH_GRPC: "1" } },
     { ...small("disk", { kind: "onDisk" }), only: ["ours"] },
-    { ...small("slow", { fsyncDelayMs: 1, shape: "callback" }), only: ["bare"] },
+    { ...small("slow", { fsyncDelayMs: 1, shape: "callback" }), only: ["ours"] },
     { ...small("others", { inFlight: 1, hot: 8 }), only: ["ours"] },
     { ...small("idle", { quiesce: true }), idle: true, only: ["ours"] },
   ];
-  const rows = await runBench({ scenarios, programs: [OURS, BARE], repetitions: 1, window: WINDOW, under });
+  const rows = await runBench({ scenarios, programs: [OURS], repetitions: 1, window: WINDOW, under });
   for (const row of rows) {
     assert.deepEqual([...row.errors], [], row.scenario.id);
     assert.ok(row.figures.size > 0, row.scenario.id);
@@ -62,9 +62,8 @@ test("rows of every shape run on real processes, which apply every acknowledged 
     }
   }
   const json = rows.map((row) => rowJson(row, rows));
-  assert.match(table(rows), /ours \/ bare: \d/);
+  assert.match(table(rows), /ours \/ promise: \d/);
   assert.match(chart(json), /^<svg .*<\/svg>\n$/s);
   assert.match(curve(json) ?? "", /^<svg .*<polyline .*<\/svg>\n$/s);
   assert.equal(curve([]), undefined);
-  assert.match(bareHash(), /^[0-9a-f]{16}$/);
 });

@@ -9,21 +9,10 @@ import { command, positive, read, whole } from "../command.js";
 import { type Row, runBench, systemsOf } from "./bench.js";
 import { buildPeers } from "./peers.js";
 import { DEFAULT_PLAN, type MachineKind } from "./plan.js";
-import {
-  BARE,
-  bareHash,
-  commit,
-  ONE_HOST,
-  OURS,
-  profiled,
-  RELEASED,
-  releasedProgram,
-  runSeparate,
-  SEPARATE,
-} from "./programs.js";
+import { commit, ONE_HOST, OURS, profiled, runSeparate, SEPARATE } from "./programs.js";
 import { machine, rowJson, table } from "./report.js";
 import { type Results, saveResults } from "./results.js";
-import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_GROUPS, WITH_READS } from "./scenarios.js";
+import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_DRAGONBOAT } from "./scenarios.js";
 import { type Traced, traceRun } from "./trace.js";
 
 const ACCOUNTS = "accounts/main.js";
@@ -54,7 +43,6 @@ interface Flags {
   readonly goals?: boolean;
   readonly quick: boolean;
   readonly compare: boolean;
-  readonly released: boolean;
   readonly json: boolean;
   readonly rows?: readonly string[];
   readonly repeat?: number;
@@ -73,7 +61,7 @@ interface Flags {
 }
 
 function defined(): Command {
-  return command("bench", "Three processes of this library and of a bare pipeline on this machine, fsync on")
+  return command("bench", "Three processes of this library on this machine, fsync on")
     .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
     .addHelpText("after", "To measure one process beside SQLite: npm run bench -- open --help")
     .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
@@ -92,14 +80,13 @@ function defined(): Command {
         compare: true,
       }),
     )
-    .option("--released", "also the released build that every later one is compared with", false)
     .option("--rows <ids>", `only these: ${ROW_IDS.join(", ")}`, rowIds)
     .option("--repeat <n>", `repetitions of each row (${FULL.repetitions})`, positive)
     .option("--seconds <n>", `measured time of each run (${FULL.seconds})`, positive)
     .option("--json", "the last line is one JSON object", false)
     .option("--out <dir>", "add the rows to bench.json there, and draw bench.svg and curve.svg")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir())
-    .option("--profile <dir>", "each of our processes, and of bare, leaves a CPU profile there")
+    .option("--profile <dir>", "each of our processes leaves a CPU profile there")
     .option("--groups <n>", "one row of one's own, with so many groups", positive)
     .option("--in-flight <n>", "… commands under way for each group", positive)
     .option("--payload <bytes>", "… bytes of a command", positive)
@@ -147,8 +134,7 @@ function ownRow(flags: Flags): Scenario | undefined {
   };
   const title = `${plan.groups} groups × ${plan.inFlight}, ${plan.payloadBytes} B`;
   const value: Scenario["value"] = (m) => m.opsPerSecond;
-  const only = plan.readShare > 0 ? WITH_READS : WITH_GROUPS;
-  return { id: "own", title, plan, unit: "op/s", lowerIsBetter: false, value, goals: [], only };
+  return { id: "own", title, plan, unit: "op/s", lowerIsBetter: false, value, goals: [], only: WITH_DRAGONBOAT };
 }
 
 function chosen(flags: Flags): readonly Scenario[] {
@@ -160,11 +146,11 @@ function chosen(flags: Flags): readonly Scenario[] {
 }
 
 /** The row with the systems that the options ask for. */
-function withSystems(scenario: Scenario, { goals, released }: Flags): Scenario {
+function withSystems(scenario: Scenario, { goals }: Flags): Scenario {
   const isNeeded = (name: string): boolean =>
     name === "ours" || scenario.goals.some(({ against }) => against === familyOf(name));
   const only = goals ? scenario.only.filter(isNeeded) : scenario.only;
-  return { ...scenario, only: released && scenario.repair !== true ? [...only, RELEASED] : only };
+  return { ...scenario, only };
 }
 
 async function main(): Promise<number> {
@@ -181,8 +167,7 @@ async function main(): Promise<number> {
   const peers = flags.compare ? buildPeers((name) => scenarios.some((s) => takes(s, name)), note) : undefined;
   for (const line of peers?.skipped ?? []) note(`skipped ${line}`);
   const { profile } = flags;
-  const own = [OURS, ONE_HOST, BARE].map((program) => (profile === undefined ? program : profiled(program, profile)));
-  if (flags.released || flags.compare) own.push(await releasedProgram());
+  const own = [OURS, ONE_HOST].map((program) => (profile === undefined ? program : profiled(program, profile)));
   const programs = [...own, ...(peers?.programs ?? [])];
   const ran = scenarios.filter((s) => scenarios.every(({ id }) => id !== s.ofRow));
   const total = ran.reduce((sum, s) => sum + systemsOf(s, programs).length * repetitions, 0);
@@ -237,7 +222,6 @@ function wholeOf(rows: readonly Row[], run: Run): Results {
   return {
     command: line,
     machine: machine(),
-    bareHash: bareHash(),
     ...run,
     rows: rows.map((row) => ({ commit: run.commit, command: line, measureMs: run.measureMs, ...rowJson(row, rows) })),
   };
@@ -252,7 +236,7 @@ function present(rows: readonly Row[], { json }: Flags, run: Run): void {
   const { log } = console;
   log(whole.command);
   const often = `${run.repetitions} × ${run.measureMs / 1000} s`;
-  log(`3 processes, fsync on, median (smallest … largest) of ${often}; bare ${whole.bareHash}`);
+  log(`3 processes, fsync on, median (smallest … largest) of ${often}`);
   log(table(rows));
   if (run.traced !== undefined) {
     const { commands, early, leastMs } = run.traced;

@@ -35,7 +35,6 @@ const PEERS: readonly Peer[] = [
   { name: "etcd", folder: "etcd" },
   { name: "hashicorp-bolt", folder: "hashicorp", env: { BENCH_STORE: "bolt" } },
   { name: "hashicorp-wal", folder: "hashicorp", env: { BENCH_STORE: "wal" } },
-  { name: "jetstream", folder: "jetstream" },
 ];
 
 export interface FoundPeers {

@@ -1,11 +1,9 @@
 /** The Node systems that can be measured, and the commands that start their processes. */
 import { spawnSync } from "node:child_process";
-import { createHash } from "node:crypto";
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { oldBuild } from "../compat/old-build.js";
-import { withoutComments } from "../repo/scan.js";
 import type { Program } from "./system-run.js";
 
 /** Root of the checkout, seen from dist/test/bench. */
@@ -14,28 +12,14 @@ export const ROOT = path.resolve(fileURLToPath(new URL("../../../", import.meta.
 /** The same values as the `drumline` command sets. */
 const ENVIRONMENT = { UV_THREADPOOL_SIZE: "16" };
 
-function nodeProgram(name: string): Program {
-  const script = path.join(ROOT, "dist", "test", "bench", name, "process.js");
-  return { name, command: process.execPath, args: [script], env: ENVIRONMENT };
-}
-
-export const OURS = nodeProgram("ours");
-export const BARE = nodeProgram("bare");
+export const OURS: Program = {
+  name: "ours",
+  command: process.execPath,
+  args: [path.join(ROOT, "dist", "test", "bench", "ours", "process.js")],
+  env: ENVIRONMENT,
+};
 /** Drumline with one host per machine: the baseline of rows that run several `instances`. */
 export const ONE_HOST = { ...OURS, name: "one host" };
-
-/** Name of the released build in results. */
-export const RELEASED = "7bd38e7";
-
-/** The released build under the present benchmark: the benchmark is copied beside the old library, which it imports. */
-export async function releasedProgram(): Promise<Program> {
-  const dist = path.join(path.dirname((await oldBuild()).main), "..", "..");
-  const benchmark = path.join(dist, "test", "bench");
-  rmSync(benchmark, { recursive: true, force: true });
-  cpSync(path.join(ROOT, "dist", "test", "bench"), benchmark, { recursive: true });
-  const script = path.join(benchmark, "ours", "process.js");
-  return { name: RELEASED, command: process.execPath, args: [script], env: ENVIRONMENT };
-}
 
 export function isRelease(build: string): boolean {
   return existsSync(path.join(ROOT, "test", "compat", build, "package.tgz"));
@@ -55,18 +39,6 @@ export async function homeOf(build: string): Promise<string> {
 /** Each process writes a CPU profile to this directory when it ends. */
 export function profiled(program: Program, dir: string): Program {
   return { ...program, args: ["--cpu-prof", "--cpu-prof-interval=500", `--cpu-prof-dir=${dir}`, ...program.args] };
-}
-
-/** SHA-256 over the code of the bare pipeline, without comments. Results with different hashes are not comparable. */
-export function bareHash(): string {
-  const folder = path.join(ROOT, "test", "bench", "bare");
-  const hash = createHash("sha256");
-  for (const name of readdirSync(folder).sort()) {
-    if (!name.endsWith(".ts") || name.endsWith(".test.ts")) continue;
-    const code = withoutComments(readFileSync(path.join(folder, name), "utf8"));
-    hash.update(`${name}\n`).update(code.replaceAll(/\s+/g, " "));
-  }
-  return hash.digest("hex").slice(0, 16);
 }
 
 /** The commit of the checkout, with "+" if the sources differ from it. */

@@ -25,7 +25,6 @@ export interface RowJson {
   /** Number of runs, by system. */
   readonly runs: Readonly<Record<string, number>>;
   readonly ours: number | null;
-  readonly bare: number | null;
   readonly peers: Readonly<Record<string, number>>;
   readonly ratios: readonly Ratio[];
   /** Smallest and largest value of the repetitions, by system. */
@@ -65,7 +64,7 @@ function other(goal: Goal, { scenario, figures }: Row, rows: readonly Row[]): re
 
 export function rowJson(row: Row, rows: readonly Row[]): RowJson {
   const { scenario, figures, errors } = row;
-  const peers = [...figures].filter(([name]) => name !== "ours" && name !== "bare");
+  const peers = [...figures].filter(([name]) => name !== "ours");
   const round = (value: number): number => Number(value.toPrecision(4));
   return {
     scenario: scenario.id,
@@ -76,7 +75,6 @@ export function rowJson(row: Row, rows: readonly Row[]): RowJson {
     loadAverage: row.loadAverage,
     runs: Object.fromEntries([...row.runs].map(([name, { length }]) => [name, length])),
     ours: rounded(figures.get("ours"), round),
-    bare: rounded(figures.get("bare"), round),
     peers: Object.fromEntries(peers.map(([name, figure]) => [name, round(figure.median)])),
     ratios: ratiosOf(row, rows).map((r) => ({ ...r, ratio: r.ratio === undefined ? undefined : round(r.ratio) })),
     spread: Object.fromEntries([...figures].map(([name, f]) => [name, [round(f.min), round(f.max)] as const])),

@@ -2,7 +2,7 @@
 
 import { DRAGONBOAT, SMALL_DRAGONBOAT } from "./peers.js";
 import { DEFAULT_PLAN, type Plan } from "./plan.js";
-import { ONE_HOST, RELEASED } from "./programs.js";
+import { ONE_HOST } from "./programs.js";
 import type { Measured } from "./system-run.js";
 
 export interface Goal {
@@ -84,7 +84,7 @@ export function rowsFor(ids: readonly string[]): Scenario[] {
   return SCENARIOS.filter(({ id, ofRow }) => wanted.has(id) || wanted.has(ofRow));
 }
 
-export const WITH_READS = ["ours", ...DRAGONBOAT];
+export const WITH_DRAGONBOAT = ["ours", ...DRAGONBOAT];
 
 const rate = { unit: "op/s", lowerIsBetter: false, value: (m: Measured): number => m.opsPerSecond } as const;
 const p50 = { unit: "ms", lowerIsBetter: true, value: (m: Measured): number => m.p50Ms } as const;
@@ -94,14 +94,11 @@ function plan(changes: Partial<Plan> = {}): Plan {
   return { ...DEFAULT_PLAN, ...changes };
 }
 
-function goals(bare: number | undefined, dragonboat: number | undefined): Goal[] {
-  const list: Goal[] = [];
-  if (bare !== undefined) list.push({ against: "bare", ratio: bare });
-  if (dragonboat !== undefined) list.push({ against: "dragonboat", ratio: dragonboat });
-  return list;
+/** The goal of a row: our figure divided by that of Dragonboat's best setup. */
+function toDragonboat(ratio: number): Goal[] {
+  return [{ against: "dragonboat", ratio }];
 }
 
-export const WITH_GROUPS = ["ours", "bare", ...DRAGONBOAT];
 /** Rows with many groups warm up until the groups are quiescent, and use the RTT of Dragonboat's examples. */
 const REST_WARMUP_MS = 15_000;
 const MANY_RTT_MS = 200;
@@ -110,8 +107,8 @@ const MANY_RTT_MS = 200;
  * 1,000.
  */
 const MANY = [
-  { groups: 10_000, id: "", title: "10,000", with: ["ours"], loaded: ["ours", "bare", RELEASED] },
-  { groups: 1000, id: "-1k", title: "1,000", with: WITH_READS, loaded: WITH_GROUPS },
+  { groups: 10_000, id: "", title: "10,000", with: ["ours"] },
+  { groups: 1000, id: "-1k", title: "1,000", with: WITH_DRAGONBOAT },
 ];
 
 /** Clients that send more than the hosts can handle must not use the hosts' event loops (ours/client-thread.ts). */
@@ -119,7 +116,7 @@ const CLIENTS_APART = { BENCH_GRPC: "apart" };
 
 const EACH_COMMAND_A_CALL = { BENCH_GRPC: "calls" };
 
-const ONE_GROUP = [...WITH_GROUPS, "hashicorp-bolt", "hashicorp-wal"];
+const ONE_GROUP = [...WITH_DRAGONBOAT, "hashicorp-bolt", "hashicorp-wal"];
 
 const WITHIN_LIMIT = [{ against: "limit", ratio: 1 }];
 
@@ -152,8 +149,8 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, 16 B, in process",
     plan: plan(),
     ...rate,
-    goals: goals(undefined, 4),
-    only: WITH_GROUPS,
+    goals: toDragonboat(4),
+    only: WITH_DRAGONBOAT,
     quick: true,
   }),
   {
@@ -161,8 +158,8 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, 16 B, proposeBatch of 64",
     plan: plan({ shape: "batch", batch: 64 }),
     ...rate,
-    goals: goals(0.6, 4),
-    only: WITH_GROUPS,
+    goals: toDragonboat(4),
+    only: WITH_DRAGONBOAT,
     quick: true,
   },
   {
@@ -170,23 +167,23 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, 128 B",
     plan: plan({ payloadBytes: 128, snapshotEntries: 5_000 }),
     ...rate,
-    goals: goals(0.6, 1.5),
-    only: WITH_GROUPS,
+    goals: toDragonboat(1.5),
+    only: WITH_DRAGONBOAT,
   },
   ...withFirstSeconds({
     id: "promise-1k",
     title: "48 groups × 64, 1 KiB",
     plan: plan({ payloadBytes: 1024, snapshotEntries: 2_000 }),
     ...rate,
-    goals: goals(undefined, 2),
-    only: WITH_GROUPS,
+    goals: toDragonboat(2),
+    only: WITH_DRAGONBOAT,
   }),
   {
     id: "one-1",
     title: "1 group × 1, 16 B: median latency",
     plan: plan({ groups: 1, inFlight: 1, snapshotEntries: 2_000 }),
     ...p50,
-    goals: goals(1.6, 1),
+    goals: toDragonboat(1),
     only: ONE_GROUP,
     quick: true,
   },
@@ -195,7 +192,7 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "1 group × 1,024, 16 B",
     plan: plan({ groups: 1, inFlight: 1024, snapshotEntries: 100_000 }),
     ...rate,
-    goals: goals(0.5, 1.5),
+    goals: toDragonboat(1.5),
     only: ONE_GROUP,
   },
   {
@@ -203,8 +200,8 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, linearizable reads",
     plan: plan({ readShare: 1 }),
     ...rate,
-    goals: [...goals(undefined, 1.5), { against: "writes", row: "promise", ratio: 2 }],
-    only: WITH_READS,
+    goals: [...toDragonboat(1.5), { against: "writes", row: "promise", ratio: 2 }],
+    only: WITH_DRAGONBOAT,
     quick: true,
   },
   {
@@ -212,19 +209,16 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, 9 reads : 1 write",
     plan: plan({ readShare: 0.9, snapshotEntries: 2_000 }),
     ...rate,
-    goals: goals(undefined, 1.5),
-    only: WITH_READS,
+    goals: toDragonboat(1.5),
+    only: WITH_DRAGONBOAT,
   },
   {
     id: "clients-256",
-    title: "1 group, 256 clients over the network (gRPC, NATS), 128 B",
+    title: "1 group, 256 clients over the network (gRPC), 128 B",
     plan: plan({ groups: 1, inFlight: 256, payloadBytes: 128 }),
     ...rate,
-    goals: [
-      { against: "etcd", ratio: 2 },
-      { against: "jetstream", ratio: 10 },
-    ],
-    only: ["ours", "etcd", "jetstream"],
+    goals: [{ against: "etcd", ratio: 2 }],
+    only: ["ours", "etcd"],
     env: { BENCH_GRPC: "1" },
   },
   {
@@ -302,17 +296,17 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 256, +2 ms for each fsync",
     plan: plan({ inFlight: 256, fsyncDelayMs: 2 }),
     ...rate,
-    goals: goals(0.6, undefined),
-    only: ["ours", "bare"],
+    goals: [],
+    only: ["ours"],
   },
   {
     id: "half-p99",
     title: "48 groups, open loop at half of the maximum: p99",
     plan: plan(),
     ...p99,
-    goals: goals(undefined, 1),
+    goals: toDragonboat(1),
     partOf: { row: "promise", share: 0.5 },
-    only: WITH_GROUPS,
+    only: WITH_DRAGONBOAT,
   },
   {
     id: "apart",
@@ -346,31 +340,31 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "new leader after kill -9 (10 × 20 ms): p99 of 100 kills",
     plan: plan({ groups: 1, rttMs: 20 }),
     ...p99,
-    goals: goals(undefined, 1),
+    goals: toDragonboat(1),
     kills: 100,
-    only: WITH_READS,
+    only: WITH_DRAGONBOAT,
   },
   ...MANY.flatMap(atRest),
   ...MANY.map(
-    ({ groups, id, title, loaded }): Scenario => ({
+    ({ groups, id, title, with: only }): Scenario => ({
       id: `many${id}`,
       title: `${title} groups × 1, 16 B`,
       plan: plan({ groups, inFlight: 1, rttMs: MANY_RTT_MS, snapshotEntries: 30_000 / groups }),
       ...rate,
-      goals: loaded === WITH_GROUPS ? goals(0.5, 1) : [{ against: RELEASED, ratio: 3 }],
-      only: loaded,
+      goals: only === WITH_DRAGONBOAT ? toDragonboat(1) : [],
+      only,
     }),
   ),
 ];
 
 function atRest(many: (typeof MANY)[number]): Scenario[] {
-  const compared = many.with === WITH_READS;
+  const compared = many.with === WITH_DRAGONBOAT;
   const row = {
     plan: plan({ groups: many.groups, rttMs: MANY_RTT_MS, quiesce: true }),
     idle: true,
     warmupMs: REST_WARMUP_MS,
     lowerIsBetter: true,
-    goals: compared ? goals(undefined, 0.1) : WITHIN_LIMIT,
+    goals: compared ? toDragonboat(0.1) : WITHIN_LIMIT,
     only: compared ? [...many.with, SMALL_DRAGONBOAT.name] : many.with,
   };
   return [

@@ -9,7 +9,7 @@ const BAR = 18;
 const GAP = 14;
 const LABEL = 150;
 const VALUE = 130;
-const COLORS: Readonly<Record<string, string>> = { ours: "#1f6feb", bare: "#9aa4b2" };
+const COLORS: Readonly<Record<string, string>> = { ours: "#1f6feb" };
 
 export function chart(rows: readonly RowJson[]): string {
   const parts: string[] = [];
@@ -85,7 +85,6 @@ function thousands(perSecond: number): string {
 function figuresOf(row: RowJson): [string, number][] {
   const figures: [string, number][] = [];
   if (row.ours !== null) figures.push(["ours", row.ours]);
-  if (row.bare !== null) figures.push(["bare", row.bare]);
   return [...figures, ...Object.entries(row.peers)];
 }
 

@@ -45,7 +45,7 @@ export function isTest(path: string): boolean {
 }
 
 /** Replaces comments by spaces; strings and line numbers stay. */
-export function withoutComments(text: string): string {
+function withoutComments(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\/|(?<=^|\s)\/\/[^\n]*/g, (match) => match.replace(/[^\n]/g, " "));
 }
 

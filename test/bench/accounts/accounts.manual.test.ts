@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import test from "node:test";
 import { ROOT } from "../programs.js";
 import { drumline } from "./drumline-servers.js";
-import { FLOOR } from "./floor.js";
 import { PEERS } from "./peer-servers.js";
 import { ROWS, table } from "./report.js";
 import { checkSum, runAccounts } from "./run.js";
@@ -14,7 +13,7 @@ test("every operation runs and is counted, also through a kill, and a missing pe
   const notes: string[] = [];
   const rows = ROWS.filter(({ id }) => ["writes-1", "reads-1", "http", "kv", "kill"].includes(id));
   const results = await runAccounts({
-    systems: [drumline("Drumline", ROOT, 3), FLOOR, ...PEERS.filter(({ name }) => name === "etcd")],
+    systems: [drumline("Drumline", ROOT, 3), ...PEERS.filter(({ name }) => name === "etcd")],
     rows: rows.map((row) => ({ ...row, callers: 4 })),
     rounds: 1,
     roundMs: 100,
@@ -28,8 +27,8 @@ test("every operation runs and is counted, also through a kill, and a missing pe
     assert.ok(round !== undefined && round.calls >= 4 && round.p50Ms > 0, id);
     if (process.platform === "linux") assert.ok(round.serverMiB > 0 && round.clientUs > 0, id);
   }
-  assert.match(table(results), /^writes-1 +Drumline +\d.*\nwrites-1 +floor +\d/m);
-  assert.match(table(results), /^http +floor +\d/m);
+  assert.match(table(results), /^writes-1 +Drumline +\d/m);
+  assert.match(table(results), /^http +Drumline +\d/m);
 });
 
 test("a sum must hold every acknowledged deposit once, and may hold those that failed", () => {

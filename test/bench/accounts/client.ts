@@ -14,7 +14,6 @@ async function driverOf(access: Access): Promise<Driver> {
   if (access.kind === "drumline") return (await import("./drumline-driver.js")).drumlineDriver(access);
   if (access.kind === "open") return (await import("./embedded.js")).openDriver(access);
   if (access.kind === "sqlite") return (await import("./embedded.js")).sqliteDriver(access);
-  if (access.kind === "floor") return (await import("./floor.js")).floorDriver(access.ports);
   return (await import("./peer-drivers.js")).PEER_DRIVERS[access.kind](access.ports);
 }
 

@@ -8,7 +8,6 @@ import { command, positive, read } from "../../command.js";
 import { commit, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { drumline } from "./drumline-servers.js";
-import { FLOOR } from "./floor.js";
 import { PEERS } from "./peer-servers.js";
 import { ROWS, table, warmupLines } from "./report.js";
 import { runAccounts } from "./run.js";
@@ -24,7 +23,7 @@ interface Flags {
   readonly dir: string;
 }
 
-const SYSTEMS = [drumline("Drumline", ROOT), ...PEERS, FLOOR];
+const SYSTEMS = [drumline("Drumline", ROOT), ...PEERS];
 const NAMES = SYSTEMS.map(({ name }) => name.toLowerCase());
 const IDS = ROWS.map(({ id }) => id);
 const list = (text: string): string[] => (text === "none" ? [] : text.toLowerCase().split(","));
@@ -36,7 +35,7 @@ function mistake({ rows, systems }: Flags): string | undefined {
 }
 
 const flags = read<Flags>(
-  command("bench -- accounts", "Objects from a client process of its own, beside the peers and the floor")
+  command("bench -- accounts", "Objects from a client process of its own, beside the peers")
     .option("--rows <ids>", "only these", list, IDS)
     .option("--systems <names>", "only these, or none", list, NAMES)
     .option("--shards <counts>", "also Drumline with these numbers of shards", counts)

@@ -13,7 +13,7 @@ export type Access =
   | { readonly kind: "drumline"; readonly home: string; readonly hosts: string[]; readonly http: string[] }
   | { readonly kind: "open"; readonly home: string; readonly directory: string }
   | { readonly kind: "sqlite"; readonly directory: string }
-  | { readonly kind: "valkey" | "postgres" | "etcd" | "floor"; readonly ports: number[] };
+  | { readonly kind: "valkey" | "postgres" | "etcd"; readonly ports: number[] };
 
 export type Request =
   | { readonly type: "load"; readonly operation: Operation; readonly callers: number; readonly forMs: number }

@@ -55,7 +55,7 @@ function done(): Ended {
 
 function missed(error: unknown): Ended {
   if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY" || error.outcome !== "rejected") return "failed";
-  // By name, because this file also runs with the released library, which has no such class.
+  // By name, because the package does not export this class.
   return error.constructor.name === "BacklogError" ? "heldBack" : "busy";
 }
 

@@ -1,14 +1,12 @@
 /**
  * Measures durable appends: the real log behind the real append queue, compared with a bare asynchronous write of the
- * same bytes to a zero-filled O_DSYNC file, with LMDB with a key per entry, and with LMDB as one log. They take turns
- * in the same run.
+ * same bytes to a zero-filled O_DSYNC file. They take turns in the same run.
  *
  * A turn is 64 entries of 16 bytes over 48 groups. As in a host, the next turn is prepared while the previous one is
  * being written, and at most one write is in flight.
  */
 import { close as closeFile, constants, open as openFile, type PathLike, write as writeFile } from "node:fs";
 import { promisify } from "node:util";
-import { LmdbContestants } from "./append-lmdb.js";
 import { LogContestant } from "./append-log.js";
 import { type Bench, collect, type Row, ratioRow, secondsSince } from "./report.js";
 import { ENTRIES, GROUPS } from "./turns.js";
@@ -23,22 +21,15 @@ export async function appendScenario(bench: Bench): Promise<Row[]> {
   const repetitions = quick ? 3 : 25;
   const log = await LogContestant.open(`${directory}/log`, quick ? 50 : 400);
   const bareFile = await BareFile.open(`${directory}/bare`, await log.warmUp(quick ? 200 : 12_000));
-  const lmdb = new LmdbContestants(
-    `${directory}/lmdb`,
-    quick ? { perRun: 20, kept: 500 } : { perRun: 100, kept: 7500 },
-  );
-  await lmdb.fill();
-  const names = ["log", "bare", "perEntry", "oneLog"] as const;
+  const names = ["log", "bare"] as const;
   const contestants: Readonly<Record<(typeof names)[number], Contestant>> = {
     log: () => log.run(),
     bare: () => bareFile.run(quick ? 50 : 400),
-    perEntry: () => lmdb.perEntry(),
-    oneLog: () => lmdb.oneLog(),
   };
-  const rates: Record<(typeof names)[number], number[]> = { log: [], bare: [], perEntry: [], oneLog: [] };
+  const rates: Record<(typeof names)[number], number[]> = { log: [], bare: [] };
   try {
     for (let repetition = 0; repetition < repetitions; repetition++) {
-      // Each one goes first equally often, so that a drift over time affects all of them.
+      // Each one goes first equally often, so that a drift over time affects both.
       for (let i = 0; i < names.length; i++) {
         const name = names[(i + repetition) % names.length] as (typeof names)[number];
         rates[name].push(await contestants[name]());
@@ -48,16 +39,11 @@ export async function appendScenario(bench: Bench): Promise<Row[]> {
   } finally {
     await log.close();
     await bareFile.close();
-    await lmdb.close();
   }
   const name = `WAL append, ${GROUPS} groups, ${ENTRIES} entries of 16 B per turn`;
   const unit = "entries/s";
   bench.note(`an append writes ${bareFile.bytes} bytes`);
-  return [
-    ratioRow(`${name}, to a bare O_DSYNC write`, { ours: rates.log, bare: rates.bare, unit }, 0.8),
-    ratioRow(`${name}, to LMDB with a key per entry`, { ours: rates.log, bare: rates.perEntry, unit }, 6),
-    ratioRow(`${name}, to LMDB as one log`, { ours: rates.log, bare: rates.oneLog, unit }, 2),
-  ];
+  return [ratioRow(`${name}, to a bare O_DSYNC write`, { ours: rates.log, bare: rates.bare, unit }, 0.8)];
 }
 
 /** The fastest possible program, which keeps no log at all. */

@@ -12,7 +12,7 @@ const MAIN = fileURLToPath(new URL("./main.js", import.meta.url));
 
 /** Scenarios, each with a pattern for its rows and their number. */
 const SCENARIOS: Readonly<Record<string, readonly (readonly [RegExp, number])[]>> = {
-  append: [[/^WAL append/, 3]],
+  append: [[/^WAL append/, 1]],
   stream: [
     [/streamed/, 1],
     [/p99/, 1],
