@@ -135,8 +135,10 @@ export class Calls {
     const repeats = session.beginProposal(`${command.length}-${this.#env.crc32(command)}`);
     const { request, replica } = this.#open("propose", session.shardId, options);
     request.repeats = repeats;
-    if (replica !== undefined)
-      this.#refuse(request, replica.propose(request, EntryType.Application, [command], session));
+    if (replica !== undefined) {
+      const commands = ownCommands(replica, [command], options);
+      this.#refuse(request, replica.propose(request, EntryType.Application, commands, session));
+    }
     request.onSettled((outcome) => session.endProposal(failureOf(outcome), repeats));
     return request;
   }
@@ -171,7 +173,8 @@ export class Calls {
     options?: ProposalOptions,
   ): RequestState {
     const { request, replica } = this.#open(kind, session.shardId, options, commands.length);
-    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Application, commands));
+    if (replica !== undefined)
+      this.#refuse(request, replica.propose(request, EntryType.Application, ownCommands(replica, commands, options)));
     return request;
   }
 
@@ -453,6 +456,14 @@ export async function completed(request: RequestState): Promise<{ readonly index
 /** The object layer asks with functions, and times and queues its queries itself. */
 function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;
+}
+
+/**
+ * Commands wait in a queue until the replica's next turn, and the caller may reuse its buffer before that. Commands from
+ * the network and the entries of objects belong to the host already.
+ */
+function ownCommands(replica: Replica, commands: readonly Uint8Array[], options?: CallOptions): readonly Uint8Array[] {
+  return options?.isRemote === true || replica.holdsObjects ? commands : commands.map((bytes) => Buffer.from(bytes));
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {

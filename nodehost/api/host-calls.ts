@@ -38,6 +38,7 @@ import type {
   StateAt,
   StateMachineFactory,
 } from "../rsm/index.js";
+import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { Calls, completed } from "./calls.js";
 import type { DataVerdict } from "./data-reader.js";
@@ -530,6 +531,7 @@ export abstract class HostCalls {
    * `maxAgeMs` the answer may lack the latest writes.
    */
   async syncRead(shardId: ShardId, query: unknown, options?: ReadOptions): Promise<unknown> {
+    query = copyIfBytes(query);
     const cold = this.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
@@ -566,7 +568,7 @@ export abstract class HostCalls {
    * or on another host, with `after`. Leave the loop with `break` or `signal`.
    */
   watch(shardId: ShardId, query: unknown, options?: WatchOptions): AsyncIterable<WatchedValue<unknown>> {
-    return this.#watches.open(shardId, query, options);
+    return this.#watches.open(shardId, copyIfBytes(query), options);
   }
 
   /**

@@ -4,10 +4,12 @@
  * Invariant: a NodeUser belongs to one start of a replica. When that replica has stopped, every call fails, even if the
  * shard runs here again.
  */
+
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { errorOf, type RequestState } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";
+import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
 import { type Calls, completed } from "./calls.js";
 import { noOpSession, type Session } from "./session.js";
@@ -57,6 +59,7 @@ export class NodeUser {
 
   /** Like `NodeHost.syncRead`. */
   async syncRead(query: unknown, options?: CallOptions): Promise<unknown> {
+    query = copyIfBytes(query);
     const cold = this.#calls.prefetch(this.shardId, query);
     if (cold !== undefined) await cold;
     const request = this.readIndex(options);

@@ -25,7 +25,7 @@ import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
 import { applyConfigEntry } from "./members.js";
 import { saysNoRoom } from "./no-room.js";
-import { EntryFailure, failureText, resultsProblem } from "./results.js";
+import { copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
 import { SessionTable } from "./sessions.js";
 import { isStateMark, StateChecks } from "./state-checks.js";
 import type { Result, SmEntry, StateMachine } from "./state-machine.js";
@@ -315,7 +315,8 @@ export class Applier {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
       if (entry.session !== undefined) this.sessions.record(entry.session, result);
-      if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, result);
+      // Only Drumline's own machines have partial updates, and they never reuse a result.
+      if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, isPartial ? result : copyResult(result));
     }
   }
 

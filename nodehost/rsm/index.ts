@@ -5,7 +5,7 @@ export { createMachine, missingMethods } from "./create-machine.js";
 export { type Damage, isDamage } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, kindRefusal } from "./members.js";
-export { EntryFailure, failureText, resultsProblem } from "./results.js";
+export { copyIfBytes, copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
 export { Rsm } from "./rsm.js";
 export { compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";

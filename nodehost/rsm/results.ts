@@ -2,6 +2,7 @@
  * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, even when one
  * of them runs its machine in a worker thread.
  */
+import { copyBytes } from "../../shared/codec/bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
@@ -22,6 +23,20 @@ export class EntryFailure extends Error {
 export function resultsProblem(results: unknown, count: number): string | undefined {
   if (Array.isArray(results) && results.length === count && results.every(isResult)) return undefined;
   return `the machine must answer ${count} results { value: integer, data?: bytes }`;
+}
+
+/**
+ * Copies a result that is kept beyond the next update. The machine may reuse the object or its buffer, and `data` may be
+ * a view of the command, which is part of the log. Extra fields are kept, because callers in the same process see them.
+ */
+export function copyResult(result: Result): Result {
+  const { value, data } = result;
+  return data === undefined ? { ...result, value } : { ...result, value, data: copyBytes(data) };
+}
+
+/** Copies a query or an answer of `lookup` if it consists of bytes. Other values are passed by reference. */
+export function copyIfBytes(value: unknown): unknown {
+  return isBytes(value) ? copyBytes(value) : value;
 }
 
 /** Text of an error without its stack, which names files of this host and so differs between replicas. */

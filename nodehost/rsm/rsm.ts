@@ -23,6 +23,7 @@ import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
 import { saysNoRoom } from "./no-room.js";
+import { copyIfBytes } from "./results.js";
 import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import { MachineStream, type Streamed, streamedOf } from "./snapshot-stream.js";
@@ -196,8 +197,10 @@ export class Rsm implements ReplicaStateMachine {
     if (kind !== "memory" || updating === undefined) {
       this.queries += 1;
       try {
-        const answer = machine.lookup(query);
-        // Machines in memory are spared a second promise.
+        const found = machine.lookup(query);
+        // The answer is sent later, when a view of the state may have changed. Machines with partial updates are
+        // Drumline's own, and return no such views.
+        const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
         this.#rethrow(error);
@@ -512,4 +515,8 @@ export class Rsm implements ReplicaStateMachine {
     this.#throwFailure();
     if (this.#closing !== undefined) throw new OpError("DL_ERR_SHARD_CLOSED", `shard ${this.#options.shardId}`);
   }
+}
+
+function copyAnswer(answer: unknown): unknown {
+  return answer instanceof Promise ? answer.then(copyIfBytes) : copyIfBytes(answer);
 }

@@ -18,7 +18,7 @@
  * and when they exceed the byte limit, the oldest are dropped.
  */
 
-import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
+import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession } from "../../shared/raft/block.js";
@@ -259,7 +259,7 @@ function refused(code: SessionRefusal): SessionVerdict {
 
 /** Copies the data: the machine may reuse its buffer, and callers may write into theirs. */
 function copyOf({ value, data }: Result): Result {
-  return data === undefined ? { value } : { value, data: data.slice() };
+  return data === undefined ? { value } : { value, data: copyBytes(data) };
 }
 
 function dataBytes(session: SessionView): number {
@@ -304,7 +304,7 @@ function readResult(r: ByteReader): Result | undefined {
   const size = r.u64();
   if (flags === FLAG_LOST) return undefined;
   const value = flags & FLAG_NEGATIVE ? -size : size;
-  return flags & FLAG_DATA ? { value, data: r.blob().slice() } : { value };
+  return flags & FLAG_DATA ? { value, data: copyBytes(r.blob()) } : { value };
 }
 
 function hexBytes(hex: string): Uint8Array {

@@ -10,7 +10,7 @@ import { emptyMembership } from "../../shared/types/membership.js";
 import { FilingMachine, put } from "../../test/kit/rsm/filing-machine.js";
 import { block, drain, hasCode, key, NEVER, rig, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { decodeFiles, encodeFilesBlock } from "./snapshot-files.js";
+import { decodeFiles, encodeFilesBlock, FileCollector } from "./snapshot-files.js";
 import { SNAPSHOT_BLOCK_HEADER_BYTES } from "./snapshot-format.js";
 import { createSnapshotStore } from "./snapshot-store.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink } from "./state-machine.js";
@@ -253,6 +253,18 @@ test("addFile refuses a duplicate id, too much metadata, and a missing file", as
   await refusing((files) => files.addFile(1, "/machine/none"), /ENOENT|missing|none/);
   await refusing(async (files) => void files.addFile(1, "/machine/a"), /await addFile\(1\)/);
   assert.deepEqual(await disk.list("/snapshots/7-1"), [], "nothing is left of them");
+});
+
+test("a machine may reuse the buffer of a file's metadata", async () => {
+  const disk = new SimDisk();
+  await put(disk, "/machine/a", Buffer.from("a"));
+  const collector = new FileCollector(disk, "/machine", crc32);
+  const reused = Buffer.alloc(1);
+  await Promise.all([1, 2].map((fileId) => collector.addFile(fileId, "/machine/a", reused.fill(fileId))));
+  assert.deepEqual(
+    collector.list().map(({ metadata }) => metadata[0]),
+    [1, 2],
+  );
 });
 
 test("golden bytes of the list, and malformed lists", () => {

@@ -7,7 +7,7 @@
  *   metadata; then u32 length of the whole block, so that it can be found from the end of the file
  */
 
-import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
+import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
@@ -60,7 +60,7 @@ export function decodeFiles(payload: Uint8Array): ExternalFile[] {
     throw new MalformedError(`invalid number of external files: ${count}`);
   const files: ExternalFile[] = [];
   for (let i = 0; i < count; i++) {
-    const file = { fileId: r.u64(), sizeBytes: r.u64(), crc: r.u32(), metadata: r.blob().slice() };
+    const file = { fileId: r.u64(), sizeBytes: r.u64(), crc: r.u32(), metadata: copyBytes(r.blob()) };
     if (file.metadata.length > LIMITS.snapshotFileMetadataBytesMax) {
       throw new MalformedError(`an external file's metadata is too large: ${file.metadata.length} bytes`);
     }
@@ -143,6 +143,7 @@ export class FileCollector implements SnapshotFiles {
       throw invalid(`metadata of ${metadata.length} bytes, at most ${LIMITS.snapshotFileMetadataBytesMax}`);
     }
     this.#found.set(fileId, undefined);
+    const ownMetadata = new Uint8Array(metadata);
     const copy = await SnapshotFile.create(this.#files, `${this.#directory}/${externalFileName(fileId)}`);
     let crc = 0;
     try {
@@ -154,7 +155,7 @@ export class FileCollector implements SnapshotFiles {
     } finally {
       await copy.close();
     }
-    this.#found.set(fileId, { fileId, sizeBytes: copy.sizeBytes, crc, metadata: metadata.slice() });
+    this.#found.set(fileId, { fileId, sizeBytes: copy.sizeBytes, crc, metadata: ownMetadata });
   }
 
   /** The added files in ascending order of id. Call it after the machine has saved. */

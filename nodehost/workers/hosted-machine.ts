@@ -8,7 +8,7 @@
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { type Machine, type Result, resultsProblem, type SmEntry } from "../rsm/index.js";
+import { copyResult, type Machine, type Result, resultsProblem, type SmEntry } from "../rsm/index.js";
 import { type Answer, BadAnswer, compact, type MachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
 import { type AskHost, ThreadSink, threadSource } from "./thread-streams.js";
@@ -108,7 +108,7 @@ export class HostedMachine {
       const answer = this.#updateSome(some);
       // An asynchronous machine may wait once for the whole batch, so its time says nothing about a single entry.
       if (!isPromise(answer)) this.#fitBatch((now() - startMs) / some.length);
-      results.push(...checked(isPromise(answer) ? await answer : answer, some.length));
+      results.push(...checked(isPromise(answer) ? await answer : answer, some.length).map(copyResult));
     } while (results.length < entries.length && now() < endMs);
   }
 

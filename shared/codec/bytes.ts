@@ -12,6 +12,11 @@ const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder("utf-8", { fatal: true });
 const TWO_32 = 4294967296;
 
+/** Returns a copy of the same class, so a Buffer stays a Buffer. The `slice` method of a Buffer only returns a view. */
+export function copyBytes(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.prototype.slice.call(bytes);
+}
+
 /** Writes a safe unsigned integer as 8 bytes. */
 export function setU64(view: DataView, at: number, value: number): void {
   view.setUint32(at, value >>> 0, true);

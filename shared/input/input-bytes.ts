@@ -32,6 +32,11 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
   return shortAscii(given) ?? encoder.encode(given);
 }
 
+/** Like `inputBytes`, for bytes that are needed after the call has returned, when the caller may reuse its buffer. */
+export function copiedInput(value: BytesInput, name: string): Uint8Array {
+  return value instanceof Uint8Array ? new Uint8Array(value) : inputBytes(value, name);
+}
+
 function shortAscii(text: string): Uint8Array | undefined {
   if (text.length > SHORT_TEXT) return undefined;
   const bytes = new Uint8Array(text.length);

@@ -6,7 +6,7 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
-import { type BytesInput, inputBytes, inputList } from "../../input/input-bytes.js";
+import { type BytesInput, copiedInput, inputBytes, inputList } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
@@ -127,7 +127,11 @@ export class HostClient {
    * session, each series is applied once.
    */
   propose(shardId: ShardId, command: BytesInput, options?: ProposeOptions): Promise<ProposeAnswer> {
-    return this.#propose(shardId, command, options, false);
+    try {
+      return this.sendProposal(shardId, copiedInput(command, "command"), options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**
@@ -135,20 +139,21 @@ export class HostClient {
    * applied soon. This does not wait for the state machine, and does not return its result.
    */
   async commit(shardId: ShardId, command: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
-    const { value, data, ...answer } = await this.#propose(shardId, command, options, true);
+    const { value, data, ...answer } = await this.sendProposal(shardId, copiedInput(command, "command"), options, true);
     return answer;
   }
 
-  #propose(
+  /** Does not copy `command`, which must stay unchanged until the call has ended. @internal */
+  sendProposal(
     shardId: ShardId,
-    command: BytesInput,
+    command: Uint8Array,
     options: ProposeOptions | undefined,
-    atCommit: boolean,
+    atCommit = false,
   ): Promise<ProposeAnswer> {
     try {
       const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
       const session = options?.session ?? null;
-      const propose = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
+      const propose = { shardId, command, timeoutMs, session, atCommit };
       return this.#link.askFor(shardId, { propose }, attemptLimitOf(timeoutMs, options), proposeAnswerOf);
     } catch (error) {
       return Promise.reject(error);
@@ -165,7 +170,11 @@ export class HostClient {
     options?: ClientCallOptions,
   ): Promise<readonly ProposeAnswer[]> {
     const timeoutMs = this.#timeoutOf(options);
-    const request = { shardId, commands: inputList(commands, "commands"), timeoutMs };
+    const request = {
+      shardId,
+      commands: inputList(commands, "commands").map((bytes) => Buffer.from(bytes)),
+      timeoutMs,
+    };
     const limit = limitOf(timeoutMs, options?.signal);
     const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
     return (reply?.results ?? []).map((r) => ({ value: r.value ?? 0, data: ownBytes(r.data), index: r.index ?? 0 }));
@@ -185,7 +194,7 @@ export class HostClient {
       const { stale = false, maxAgeMs = 0 } = options ?? {};
       checkUint("maxAgeMs", maxAgeMs);
       if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
-      const read = { shardId, query: inputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
+      const read = { shardId, query: copiedInput(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
       return this.#link.askFor(shardId, { read }, attemptLimitOf(timeoutMs, options), readAnswerOf);
     } catch (error) {
       return Promise.reject(error);
@@ -247,7 +256,7 @@ export class HostClient {
     query: BytesInput,
     options?: ClientCallOptions & { readonly after?: Index },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
-    return this.openWatch(shardId, query, options, false);
+    return this.openWatch(shardId, query instanceof Uint8Array ? Buffer.from(query) : query, options, false);
   }
 
   /** With `leavesSilent` the watch also throws when the host falls silent. @internal */

@@ -12,7 +12,7 @@ import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import type { OpError } from "../../errors.js";
-import { type BytesInput, inputBytes } from "../../input/input-bytes.js";
+import { type BytesInput, copiedInput, inputBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
@@ -122,7 +122,7 @@ export class ShardClient {
    * unknown outcome.
    */
   propose(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
-    return this.#write(shardId, given, options, (host, command, limit) => host.propose(shardId, command, limit));
+    return this.#write(shardId, given, options, (host, command, limit) => host.sendProposal(shardId, command, limit));
   }
 
   /**
@@ -140,7 +140,7 @@ export class ShardClient {
    */
   read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
-      const query = inputBytes(given, "query");
+      const query = copiedInput(given, "query");
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
         names: READ_OPTIONS,
@@ -196,7 +196,7 @@ export class ShardClient {
     given: BytesInput,
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
-    const query = inputBytes(given, "query");
+    const query = copiedInput(given, "query");
     let watched = shardId;
     let epoch: number | undefined;
     const locate = (after: Index): ShardId => {
@@ -236,7 +236,8 @@ export class ShardClient {
           }),
         propose: ({ session, command }, limit, again) =>
           this.#try(shardId, limit, {
-            call: (host, ms, { parent }) => host.propose(shardId, command, { session, ...callOf(ms, limit, parent) }),
+            call: (host, ms, { parent }) =>
+              host.sendProposal(shardId, command, { session, ...callOf(ms, limit, parent) }),
             onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
             limitMs: SILENCE_MS,
             again,
@@ -357,9 +358,11 @@ export class ShardClient {
     write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
   ): Promise<Answer> {
     try {
-      const command = inputBytes(given, "command");
+      const bytes = inputBytes(given, "command");
       const rejection = this.#rejectionOf(shardId, options);
       if (rejection !== undefined) return rejection;
+      // The command is sent later, and the caller may reuse its buffer meanwhile.
+      const command = bytes === given ? Buffer.from(bytes) : bytes;
       return this.#try(shardId, options, {
         call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
         onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),

@@ -7,7 +7,7 @@
  */
 
 import { isOpError, OpError } from "../../errors.js";
-import { type BytesInput, inputBytes } from "../../input/input-bytes.js";
+import { type BytesInput, copiedInput } from "../../input/input-bytes.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
@@ -55,7 +55,7 @@ export class ShardSession {
    * next `propose` gives it up: it is applied at most once, and never after the next proposal.
    */
   async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
-    const command = inputBytes(given, "command");
+    const command = copiedInput(given, "command");
     return await this.#inTurn(() => this.#fresh(command, options));
   }
 

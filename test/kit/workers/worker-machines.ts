@@ -30,6 +30,7 @@ function performCommand(cmd: string, gate: Int32Array): void {
 export class ListMachine implements StateMachine {
   #list: string[] = [];
   #tried = false;
+  readonly #reused = Buffer.alloc(4);
   #gate: Int32Array = new Int32Array(1);
 
   update({ index, cmd }: SmEntry): Result {
@@ -41,7 +42,7 @@ export class ListMachine implements StateMachine {
     }
     this.#list.push(text);
     if (text === "nonsense") return { value: Number.NaN };
-    return text === "data" ? { value: index, data: Buffer.from(`${index}`) } : { value: index };
+    return text === "data" ? { value: index, data: this.#reused.fill(`${index}`.padStart(4)) } : { value: index };
   }
 
   lookup(query: unknown): unknown {
