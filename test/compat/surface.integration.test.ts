@@ -66,7 +66,7 @@ const WIDER_BY_PARAMETER = [
   /^(ObjectDefinition\.indexes|defineObject\(definition\)): .* => Index(Value|Input) \| undefined>/,
 ];
 
-/** One more property, which may be left out. shared/web/react/index.test.ts compiles a result with a plain Error. */
+/** One more property, which may be left out. shared/web/react/index.integration.test.ts compiles a result with a plain Error. */
 const MORE_OPTIONAL = [
   /^\w+\.exists\(options\): ClientCallOptions is removed$/,
   /^(Watch|Follow)Result\.error: (Error is removed|may also be Error & \{ readonly code\?: [^;]*; \})$/,

@@ -160,7 +160,7 @@ export const LOG: readonly Mutant[] = [
     find: "if (bytes === undefined || !replica.log.holds(range) || replica.damage !== undefined) continue;",
     replace: "if (bytes === undefined || replica.damage !== undefined) continue;",
     invariant: "entries removed while their block was read return from its new place",
-    tests: ["nodehost/logdb/wal-relocate.test.ts", "nodehost/logdb/wal-crash.test.ts"],
+    tests: ["nodehost/logdb/wal-relocate.test.ts", "nodehost/logdb/wal-crash.integration.test.ts"],
   },
   {
     id: "rotten-pair-answered",
@@ -168,7 +168,7 @@ export const LOG: readonly Mutant[] = [
     find: "if (!sound) {",
     replace: "if (bytes.length < HASH_BYTES) {",
     invariant: "kv-disk returns a damaged value",
-    tests: ["nodehost/apps/kv-disk/kv-disk.test.ts"],
+    tests: ["nodehost/apps/kv-disk/kv-disk.integration.test.ts"],
     unseen: "the simulator's machines are in memory",
   },
   {

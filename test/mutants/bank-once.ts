@@ -221,7 +221,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (stored?.revision !== object.revision) continue;",
     replace: "if (stored === undefined) continue;",
     invariant: "an index keeps the value that the fill read before a command changed the object",
-    tests: ["nodehost/objects/run/indexes.test.ts"],
+    tests: ["nodehost/objects/run/indexes.integration.test.ts"],
   },
   {
     id: "object-change-during-write-lost",
@@ -229,7 +229,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "if (slot.value !== value) {",
     replace: "if (slot.value !== value && value === undefined) {",
     invariant: "a value that changes while its table is written counts as durable, and is lost with the cache",
-    tests: ["nodehost/objects/table/table.test.ts"],
+    tests: ["nodehost/objects/table/table.integration.test.ts"],
   },
   {
     id: "object-late-call-runs",

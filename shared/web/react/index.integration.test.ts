@@ -1,4 +1,4 @@
-/** Tests the types of the hooks, rendering on a server, and the stores on a real server. See also model.test.ts. */
+/** Tests the types of the hooks, rendering on a server, and the stores on a real server. See also model.integration.test.ts. */
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { createElement } from "react";
