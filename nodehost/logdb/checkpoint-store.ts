@@ -15,7 +15,10 @@ export interface CheckpointChange {
 export interface CheckpointStore {
   /** Returns all rows. DL_ERR_LOGDB_CORRUPT if a checksum does not match. */
   load(): Promise<ReadonlyMap<string, Uint8Array>>;
-  /** Applies all changes atomically; durable when it resolves. Call it once at a time. DL_ERR_DISK_FULL. */
+  /**
+   * Applies all changes atomically, and resolves when they are durable. Calls must not overlap. Rejects with
+   * DL_ERR_DISK_FULL if the disk is full.
+   */
   commit(changes: readonly CheckpointChange[]): Promise<void>;
   /** Disk space used, in bytes. */
   diskBytes(): number;

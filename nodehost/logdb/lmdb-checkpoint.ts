@@ -133,7 +133,10 @@ class LmdbCheckpoint implements CheckpointStore {
   }
 }
 
-/** u32 number of rows, u32 sum of their CRCs, which does not depend on their order. */
+/**
+ * Encodes the checksum row: u32 number of rows, u32 sum of their CRCs. The sum does not depend on the order of the
+ * rows.
+ */
 function sumOf(sums: ReadonlyMap<string, number>): Uint8Array {
   const bytes = new Uint8Array(SUM_BYTES);
   const view = new DataView(bytes.buffer);

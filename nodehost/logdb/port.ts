@@ -5,7 +5,7 @@
  * flight and merges what arrives meanwhile. If a write fails, or does not settle within LIMITS.walWriteDeadlineMs of
  * process time, durability can no longer be promised: `onFatal` is called once, every later call rejects with the same
  * FatalStorageError, and the host must stop, because a retried fsync loses data silently. The only exception is a full
- * disk that is detected before anything is written: DL_ERR_DISK_FULL, nothing is appended, and the log goes on.
+ * disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL, and the log stays usable.
  *
  * Every implementation must pass `suite.ts`.
  */
@@ -23,7 +23,7 @@ export interface BootstrapRecord {
   readonly kind: MachineKind;
   /** Name of the app whose state machine the replica runs; "" if it was started from code. */
   readonly app: string;
-  /** The initial members; without voters if the replica joined. */
+  /** The initial members. It has no voters if the replica joined an existing shard. */
   readonly initial: Membership;
   /** Replica configuration as JSON text, with which a restarted host starts the replica again. */
   readonly config: string;
@@ -74,7 +74,7 @@ export interface RecoveredReplica extends ReplicaKey {
   readonly fence?: FenceReason;
 }
 
-/** Findings about the whole host when the log was opened. For single replicas see `list` and `state`. */
+/** What recovery found out about the log as a whole. For single replicas, see `list` and `state`. */
 export interface Recovery {
   /** Replicas whose data was deleted by `remove`. */
   readonly removed: readonly ReplicaKey[];
@@ -128,8 +128,8 @@ export interface LogDb {
   /** Replicas whose old entries prevent the reuse of the oldest segment. Compact them when the log needs space. */
   pinning(): readonly ReplicaKey[];
   /**
-   * Returns unused disk space, which the log keeps for reuse, to the file system. DL_ERR_DISK_FULL if there is not even
-   * space to record that.
+   * Gives the disk space that the log keeps for reuse back to the file system. Rejects with DL_ERR_DISK_FULL if there
+   * is not even enough space to record the change.
    */
   returnDisk(): Promise<void>;
   /** Waits for the append in flight and releases all files. Idempotent. */

@@ -2,13 +2,14 @@
 import type { ReplicaKey } from "./port.js";
 
 /**
- * "short": refuse new proposals, so that terms, votes and entries in flight still fit. "none": also refuse entries from
- * other leaders.
+ * How much the log can still accept while the disk is full. "ample": everything. "short": the host refuses new
+ * proposals, so that terms, votes and entries in flight still fit. "none": the host also refuses entries from leaders
+ * on other hosts.
  */
 export type LogRoom = "ample" | "short" | "none";
 
 export interface HasRoom {
-  /** Must be cheap, because it is called for every proposal. A log without this method always has room. */
+  /** Must be cheap, because it is called for every proposal. A log without this method never runs out of space. */
   room?(): LogRoom;
 }
 
@@ -30,8 +31,8 @@ export interface CanShrink {
   /** New segments get at most this length, unless one append needs more. */
   limitSegments?(bytes: number): void;
   /**
-   * Leaves a segment that is longer than twice this for a short one, and removes the files that hold nothing live.
-   * DL_ERR_DISK_FULL.
+   * If the current segment is more than twice `segmentBytes` long, continues in a new, short segment. Also removes the
+   * files without live entries. Rejects with DL_ERR_DISK_FULL if there is no space to do that.
    */
   shrink?(segmentBytes: number): Promise<void>;
 }

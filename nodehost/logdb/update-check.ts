@@ -20,7 +20,7 @@ export interface Plan {
   last: Index;
 }
 
-/** Terms before the append; undefined if unknown. */
+/** Looks up terms in the log as it was before the append. Returns undefined for an unknown index. */
 export interface TermLookup {
   term(index: Index): Term | undefined;
 }

@@ -62,7 +62,7 @@ function planOf(replica: WalReplica, replicas: Replicas, serial: number): Plan {
   const { plan } = replica;
   if (replica.planSerial === serial) return plan;
   replica.planSerial = serial;
-  // An existing replica cannot be a removed one, so the set of removed replicas is searched only for others.
+  // A replica that exists cannot have been removed, so skip the lookup in the set of removed replicas for it.
   plan.exists = replica.lastSequence > 0;
   plan.removed = !plan.exists && replicas.removed.has(replica);
   plan.damage = replica.damage;

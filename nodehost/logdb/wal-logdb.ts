@@ -2,9 +2,9 @@
  * LogDb on a write-ahead log. Each append is one frame and one durable write; one is in flight, the others wait in
  * order.
  *
- * Invariants: the state in memory changes only after the frame is durable. A failed or overdue write ends the log
- * (`#fail`), because a successful retry would prove nothing. A full disk is detected when a new segment is created,
- * before anything of the append is written.
+ * Invariants: the state in memory changes only after the frame is durable. A failed or overdue write stops the log
+ * permanently (`#fail`), because a successful retry would prove nothing. A full disk is detected when a new segment is
+ * created, before anything of the append is written.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -37,7 +37,7 @@ export interface WalLogDb extends LogDb, Required<CanShrink> {
 export interface WalStart extends WriterStart {
   readonly recovery: Recovery;
   readonly replicas: Replicas;
-  /** Removed replicas that only frames record, not the checkpoint store. */
+  /** Removals that are recorded only in frames so far, and not yet in the checkpoint store. */
   readonly removedNow: readonly ReplicaKey[];
   readonly store: CheckpointStore;
   readonly sealAfterMs: number;
@@ -45,7 +45,7 @@ export interface WalStart extends WriterStart {
   readonly onFatal: (error: FatalStorageError) => void;
 }
 
-/** Delay before old segments are released again after a full disk. */
+/** How long to wait before retrying the release of old segments after the disk was full. */
 const RETIRE_RETRY_MS = 1_000;
 
 interface Job {
@@ -57,7 +57,7 @@ interface Job {
   readonly resolve: (sequence: number) => void;
   readonly reject: (error: Error) => void;
   readonly sinceMs: number;
-  /** Set for a job that appends nothing, and continues the log in a segment of this length. */
+  /** Set if the job appends nothing, and instead switches the log to a new segment of this length. */
   readonly shortBytes: number | undefined;
 }
 
@@ -202,7 +202,7 @@ export class WalLog implements WalLogDb {
     return this.#onFiles(() => this.#start.segments.trim());
   }
 
-  /** Any failure but a full disk ends the log. */
+  /** Runs a file operation. Any failure except a full disk stops the log permanently. */
   async #onFiles(work: () => Promise<void>): Promise<void> {
     if (this.#fatal !== undefined) throw this.#fatal;
     if (this.#closing !== undefined) throw closed();
@@ -222,7 +222,7 @@ export class WalLog implements WalLogDb {
     const { segments } = this.#start;
     await this.#onFiles(() => segments.trim());
     await this.#enqueue(() => undefined, segmentBytes);
-    // A release that was under way may have left some.
+    // A release that was already in flight may have left unused segments behind, so wait for it and release again.
     await this.#onFiles(() => segments.idle());
     await this.#enqueue(() => {
       this.#retire();
@@ -241,7 +241,7 @@ export class WalLog implements WalLogDb {
     await this.#writer.rotate(0);
   }
 
-  /** Ends the opening: from here on, the last frame is sealed when the log is idle. */
+  /** Call it when recovery has finished. From then on, the last frame is sealed whenever the log is idle. */
   opened(): void {
     this.#idle();
   }
@@ -322,7 +322,7 @@ export class WalLog implements WalLogDb {
     this.#pump();
   }
 
-  /** Rejects the first job, of which nothing was written. */
+  /** Rejects the job at the head of the queue. Nothing of it has been written. */
   #refuse(error: OpError): void {
     const job = this.#queue.shift();
     this.#busy = false;

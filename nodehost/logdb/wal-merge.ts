@@ -48,7 +48,7 @@ export class Merge {
   readonly table = new ReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
   readonly removed: RemovedSet;
-  /** Replicas removed by frames that are not yet rows of the checkpoint store. */
+  /** Replicas whose removal is recorded in a frame, but not yet in the checkpoint store. */
   readonly removedNow: ReplicaKey[] = [];
   /** Set while lost frames may have contained the only record of a replica, whose existence is then unknown. */
   incomplete: string | undefined;
@@ -78,7 +78,10 @@ export class Merge {
     }
   }
 
-  /** Decides about every replica. Damaged ones drop their entries, so that they do not block the reuse of segments. */
+  /**
+   * Decides which replicas are damaged. Damaged replicas drop their entries, so that they do not block the reuse of
+   * segments.
+   */
   finish(): void {
     for (const replica of [...this.table.values()]) {
       if (this.removed.has(replica)) {

@@ -179,8 +179,8 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   merge.finish();
   await makeTrue(opening, found);
   const incomplete = merge.incomplete ?? textOf(rows.get(INCOMPLETE_ROW));
-  // Commit this row before a new segment begins: its checkpoint frame claims to list all replicas, so without the row
-  // the next start would take the log for complete.
+  // Commit this row before a new segment begins. The segment's checkpoint frame claims to list all replicas, so without
+  // the row the next start would wrongly consider the log complete.
   if (incomplete !== undefined && !rows.has(INCOMPLETE_ROW)) {
     await segments.commit([{ key: INCOMPLETE_ROW, value: new TextEncoder().encode(incomplete) }]);
   }
@@ -220,7 +220,10 @@ class Progress {
   }
 }
 
-/** Makes durable what recovery has read, and clears the header of a torn frame, so that it is never found again. */
+/**
+ * Makes everything that recovery has read durable. Also clears the headers of a torn frame, so that no later scan finds
+ * it.
+ */
 async function makeTrue(opening: Opening, found: ScanResult): Promise<void> {
   const { watch, segments } = opening;
   const { current, lastFrame } = found;

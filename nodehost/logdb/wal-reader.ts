@@ -12,7 +12,7 @@ import type { Index } from "../../shared/types/ids.js";
 import { nameOf } from "./update-check.js";
 import type { WalRange, WalReplica } from "./wal-replica.js";
 
-/** Largest gap between two blocks that is read instead of skipped, and length of the longest single read. */
+/** One read covers neighbouring blocks if the gap between them and the total length stay within these limits. */
 const GAP_BYTES_MAX = 32 * 1024;
 const SPAN_BYTES_MAX = 1024 * 1024;
 
@@ -80,7 +80,7 @@ function allocate(length: number): Uint8Array {
   return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 }
 
-/** Serves one span after the other, because many new buffers make V8 start full collections. */
+/** A buffer that is reused for consecutive spans, because allocating many buffers triggers full garbage collections. */
 class SpanBuffer {
   #bytes: Uint8Array | undefined;
 
@@ -90,7 +90,10 @@ class SpanBuffer {
   }
 }
 
-/** The blocks are copied out of their span. Its gaps can be a hundred times their size, and no budget counts those. */
+/**
+ * Reads a span and copies its blocks out. Views would keep the gaps between the blocks in memory, which can be a
+ * hundred times larger than the blocks, and which no memory budget counts.
+ */
 async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: SpanBuffer): Promise<Uint8Array[]> {
   const head = span[0] as WalRange;
   const tail = span[span.length - 1] as WalRange;

@@ -5,8 +5,8 @@
  * ordering and a recovery of its own, and an idle block costs only one write per cycle through the log.
  *
  * Moving must free space: a log full of live blocks would otherwise rewrite itself forever. So the oldest segments must
- * contain enough entries that were dropped, and the bytes moved are limited by the bytes written. A segment may also be
- * moved once just to pack its frames.
+ * contain enough dropped entries, and the bytes moved are limited by the bytes written. A segment may also be moved
+ * once just to pack its frames.
  *
  * Invariants: a block is moved unchanged, with the clipping that it has when its record is written. Its old place stays
  * valid until the new one is durable. One record is in flight at a time. A block with a wrong checksum stays where it
@@ -27,17 +27,17 @@ import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.
 
 /** Maximum size of the blocks in one record. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
-/** With more segments than this above the threshold, moves are not rate-limited. */
+/** Moves are not rate-limited if the log exceeds the threshold (`above`) by more than this many segments. */
 const HURRY_SEGMENTS = 2;
-/** A segment counts as shrinking if it has lost at least this part of its live bytes since the last check. */
+/** A segment counts as shrinking if it has lost at least this fraction of its live bytes since the last check. */
 const PROGRESS_PART = 1 / 16;
-/** If the log is far too long, the oldest segment is moved without delay once at most this part of it is live. */
+/** If the log is far too long, the oldest segment is moved without delay once at most this fraction of it is live. */
 const REST_PART = 1 / 8;
-/** Segments are moved only if this part of them becomes free space. */
+/** Blocks are moved only if that frees at least this fraction of their segments. */
 const GAIN_PART = 1 / 5;
-/** Moves are not rate-limited if more than this part becomes free space, because appends may be waiting for it. */
+/** Moves are not rate-limited if they free at least this fraction, because appends may be waiting for the space. */
 const HURRY_GAIN_PART = 1 / 4;
-/** Delay after a full disk. */
+/** How long to wait before retrying after the disk was full. */
 const RETRY_MS = 1_000;
 
 export interface RelocatorPorts {
@@ -47,7 +47,8 @@ export interface RelocatorPorts {
   /** The segment for appends. Its blocks are never moved. */
   current(): Segment | undefined;
   /**
-   * Queues an append that is built when its turn comes; undefined means that nothing is left to do. DL_ERR_DISK_FULL.
+   * Queues an append. `make` builds it when it reaches the head of the queue, and returns undefined if there is nothing
+   * left to write. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
   append(make: () => Append | undefined): Promise<unknown>;
   /** Reports any error except a full disk. */
@@ -126,7 +127,7 @@ export class Relocator {
     return this.#isLeft(oldest) ? oldest : undefined;
   }
 
-  /** True if moving the blocks of some of the oldest segments would free at least this part of them. */
+  /** True if moving the blocks of some of the oldest segments would free at least this fraction of those segments. */
   #gains(part: number): boolean {
     const current = this.#ports.current();
     let bytes = 0;
@@ -141,8 +142,8 @@ export class Relocator {
   }
 
   /**
-   * True if the oldest segment has stopped shrinking by itself. Moving blocks of replicas that are being compacted
-   * would be useless, and with many such replicas a log that is too long would only rewrite itself.
+   * True if the oldest segment has stopped shrinking by itself. Moving the blocks of a replica that is about to be
+   * compacted is wasted work. With many such replicas, an overlong log would do nothing but rewrite itself.
    */
   #isLeft(oldest: Segment): boolean {
     const { env, delayMs } = this.#ports;

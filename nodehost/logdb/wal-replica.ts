@@ -21,7 +21,8 @@ export interface Segment extends SegmentIdentity {
   /** undefined if the file is missing, which recovery reports. */
   readonly handle: FileHandle | undefined;
   /**
-   * Ranges of live entries in it. The segment may be released when there are none and all older segments are released.
+   * Number of ranges with live entries in the segment. The segment may be released when this is 0 and all older
+   * segments are released.
    */
   liveRanges: number;
   /** Total size of the blocks with live entries. */
@@ -29,7 +30,7 @@ export interface Segment extends SegmentIdentity {
   /** Total size of all blocks ever stored in it, and of those that were moved there from older segments. */
   placedBytes: number;
   movedBytes: number;
-  /** Part of it could not be read: it gets no more frames and is not reused. */
+  /** True if part of the segment could not be read. It then gets no more frames, and is not reused. */
   damaged: boolean;
 }
 

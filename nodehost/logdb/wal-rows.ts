@@ -5,7 +5,9 @@ import type { DataSetId } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
 export const FORMAT_ROW = "format";
-/** A sequence that was durable when the row was written. A log that ends below it has lost its end. */
+/**
+ * Holds a sequence that was durable when the row was written. If the log ends below that sequence, its tail is lost.
+ */
 export const FLOOR_ROW = "floor";
 export const INCOMPLETE_ROW = "incomplete";
 const REMOVED_PREFIX = "removed/";

@@ -18,20 +18,24 @@ import type { Segment } from "./wal-replica.js";
 import type { Watch } from "./wal-watch.js";
 
 /**
- * The kernel caches a file in units as large as the writes that created it, and counts a partial write as one of the
- * whole unit. With large units the I/O statistics would not show what the log really writes.
+ * Size of each write that fills a segment with zeros. The kernel caches a file in units as large as the writes that
+ * created it, and accounts a partial write as a write of the whole unit. With large units, the I/O statistics would
+ * overstate what the log writes.
  */
 const ZERO_PIECE_BYTES = 32 * 1024;
-/** Minimum size of a step, which ends with a sync. Steps are larger only if appends would otherwise have to wait. */
+/**
+ * Segments are zero-filled in steps, each of which ends with a sync. A step is larger than this only if appends would
+ * otherwise have to wait.
+ */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
-/** A step has the deadline of a write, also on a slow disk. */
+/** A step must finish within the write deadline, even on a slow disk. */
 const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const HEADWAY = 2;
 
 export const SEGMENTS_ROW = "segments";
 /**
- * The maximum that a busy log frees at once when its replicas are compacted. With fewer spares, some files would be
- * removed and soon created and zero-filled again.
+ * The most segments that a busy log frees in one go when its replicas are compacted. With fewer spares, some files
+ * would be removed, and soon be created and zero-filled again.
  */
 const SPARES_MAX = LIMITS.logSegmentsMax;
 /** Length of the shortest segment that is created when the disk has no space for a longer one. */
@@ -82,7 +86,7 @@ export class SegmentSet {
   readonly #used: Segment[] = [];
   readonly #spares: SegmentRecord[] = [];
   #tail: Promise<unknown> = Promise.resolve();
-  /** Limit of the length of new segments, while the disk has little room. */
+  /** Maximum length of new segments. It is lowered while the disk has little free space. */
   lengthMax = Number.POSITIVE_INFINITY;
 
   constructor(options: SegmentOptions) {
@@ -141,8 +145,9 @@ export class SegmentSet {
   }
 
   /**
-   * Creates and lists an empty segment for at least `minBytes`. `roomLeft` returns the free bytes of the current
-   * segment: the new one is written fast enough to be ready before they are used up, if possible. DL_ERR_DISK_FULL.
+   * Creates an empty segment of at least `minBytes`, and adds it to the list. `roomLeft` returns the free bytes of the
+   * current segment. If possible, the new segment is written fast enough to be ready before they are used up. Rejects
+   * with DL_ERR_DISK_FULL if the disk is full.
    */
   prepare(minBytes: number, roomLeft: () => number): Promise<Segment> {
     return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, roomLeft));
@@ -217,7 +222,10 @@ export class SegmentSet {
     return segment;
   }
 
-  /** On a disk without space for the regular length, creates a shorter file, down to what is needed. */
+  /**
+   * Creates a segment file. If the disk has no space for the regular length, the file is shorter, but at least
+   * `minBytes` long.
+   */
   async #createWhatFits(record: SegmentRecord, minBytes: number, roomLeft: () => number): Promise<SegmentRecord> {
     const { files, walDir, sizes, watch } = this.#options;
     const least = roundUp(Math.max(minBytes, Math.min(LEAST_BYTES, sizes.firstBytes)));
@@ -230,7 +238,7 @@ export class SegmentSet {
     try {
       return await this.#create({ ...record, length }, roomLeft);
     } catch (error) {
-      // The disk has a quota, which `freeBytes` does not include.
+      // The disk may have a quota, which `freeBytes` does not reflect. Retry with the shortest length.
       if (!isDiskFull(error) || length === least) throw error;
       return this.#create({ ...record, length: least }, roomLeft);
     }
@@ -359,9 +367,10 @@ interface ZeroFill {
 /**
  * Fills a new segment with zeros, so that later durable writes do not change the file's metadata.
  *
- * On a busy host each wait costs a round of the event loop, tens of milliseconds, while appends fill the current
- * segment. So the writes of a step run in parallel, and the steps grow with the append rate: zeros are written at least
- * twice as fast as the current segment fills up. Otherwise appends would stall until the next segment is ready.
+ * On a busy host each wait costs one iteration of the event loop, which takes tens of milliseconds, while appends fill
+ * the current segment. So the writes of a step run in parallel, and the steps grow with the append rate: zeros are
+ * written at least twice as fast as the current segment fills up. Otherwise appends would stall until the next segment
+ * is ready.
  */
 async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promise<void> {
   let room = roomLeft();

@@ -1,11 +1,11 @@
 /**
  * Detects operations that do not settle within their deadline (LIMITS.walWriteDeadlineMs). One timer serves all
- * operations, so an append costs no timer of its own.
+ * operations, so an append needs no timer of its own.
  *
- * Time during which this process was suspended or got no processor does not count: its writes could not proceed either,
- * and Node handles the end of a write only after the timers that became due meanwhile. So the time is read several
- * times per deadline, a longer gap between two readings counts as one interval, and finished writes are processed
- * before the check.
+ * Time during which this process was suspended or got no CPU does not count. Otherwise a paused process would fail a
+ * healthy write when it resumes, because Node runs overdue timers before it handles the completed write. So the clock
+ * is read several times per deadline, a longer gap between two readings counts as only one interval, and completed
+ * writes are handled before the check.
  */
 import type { Env } from "../../shared/env/env.js";
 
@@ -55,7 +55,10 @@ export class Watch {
     this.#running.clear();
   }
 
-  /** Reads `#ranMs`. The process may have been suspended at any point since the last reading. */
+  /**
+   * Advances and returns `#ranMs`. The step is capped, because the process may have been suspended since the last
+   * reading.
+   */
   #clock(): number {
     const nowMs = this.#env.now();
     this.#ranMs += Math.min(nowMs - this.#readMs, this.#deadlineMs / LOOKS);
@@ -77,7 +80,8 @@ export class Watch {
     // Operations are in the order of their start, so the first is the oldest.
     const [oldest] = this.#running.values();
     if (oldest === undefined) return;
-    // One value decides and sets the timer: two expressions could round to "not yet" and "no time left".
+    // Use one value for both the decision and the timer. Two expressions could round differently, so that the operation
+    // is not overdue yet, but has no time left either.
     const remainingMs = this.#deadlineMs - (now - oldest.sinceMs);
     if (remainingMs > 0) this.#arm(remainingMs);
     else this.#overdue(oldest.what);

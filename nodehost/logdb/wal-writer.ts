@@ -146,7 +146,8 @@ export class WalWriter {
   }
 
   /**
-   * Continues in a new segment, which begins with a checkpoint frame. DL_ERR_DISK_FULL if there is no space for one.
+   * Continues in a new segment, which begins with a checkpoint frame. Rejects with DL_ERR_DISK_FULL if there is no
+   * space for a new segment.
    */
   async rotate(frameBytes: number): Promise<void> {
     const checkpoint = measureCheckpoint(this.#table);
@@ -160,7 +161,9 @@ export class WalWriter {
     await this.#continueIn(segment, checkpoint);
   }
 
-  /** Continues in a new segment of about this length, if that saves room. On DL_ERR_DISK_FULL nothing has changed. */
+  /**
+   * Continues in a new segment of about this length, if that saves disk space. On DL_ERR_DISK_FULL nothing has changed.
+   */
   async shorten(bytes: number): Promise<void> {
     const checkpoint = measureCheckpoint(this.#table);
     const length = Math.max(bytes, checkpoint.totalBytes * 8);
@@ -190,8 +193,8 @@ export class WalWriter {
     if (this.#stopped) return;
     if (this.#spare !== undefined || this.#offset <= (this.#segment?.length ?? 0) / 2) return;
     if (this.#env.now() < this.#prepareAfterMs) return;
-    // While an append waits for the new segment, or proposals do after a full disk, report no room left, so that it is
-    // written at full speed.
+    // Report 0 free bytes while an append waits for the new segment, or while proposals are refused after a full disk.
+    // The segment is then zero-filled at full speed.
     const roomLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
     this.#spare = this.#segments.prepare(0, roomLeft).then(
       (segment) => {
@@ -208,8 +211,9 @@ export class WalWriter {
   }
 
   /**
-   * Schedules a retry after a full disk. Only the timer retries, because entries are refused before they reach the log
-   * while there is no room. The timer resets the time limit, because it may fire slightly early.
+   * Schedules a retry after a full disk. It needs a timer: while the disk is full, entries are refused before they
+   * reach the log, so no append would trigger the retry. The timer resets `#prepareAfterMs`, because it may fire
+   * slightly early.
    */
   #tryLater(): void {
     this.#noNext = true;
@@ -223,7 +227,7 @@ export class WalWriter {
     });
   }
 
-  /** Creates a segment with space for `bytes` at once. Fails immediately if the disk was full a moment ago. */
+  /** Creates a segment with space for `bytes`, at full speed. Fails immediately if the disk was full a moment ago. */
   async #prepareNow(bytes: number): Promise<Segment> {
     if (this.#env.now() < this.#prepareAfterMs) throw new OpError("DL_ERR_DISK_FULL", "no room for a new segment");
     try {
@@ -235,7 +239,7 @@ export class WalWriter {
     }
   }
 
-  /** Writes the built frame behind the last one. */
+  /** Writes the built frame after the previous one. */
   async #put(kind: FrameKind): Promise<void> {
     const segment = this.#segment as Segment;
     const sequence = this.#sequence + 1;
