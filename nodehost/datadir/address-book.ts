@@ -45,7 +45,7 @@ export class DurableAddressBook implements AddressBook {
   }
 
   resolve(target: Target): string | undefined {
-    // Every flush asks, so the lookup comes before the slower test.
+    // This runs on every flush, so try the map before the slower `isHostId` test.
     return this.#places.get(target)?.raftAddress ?? (isHostId(target) ? undefined : target);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Stores how far the background check of the data has come, so that restarts neither repeat nor postpone it. A missing or
- * damaged file only makes a round begin.
+ * Stores the progress of the background data check, so that restarts neither repeat nor postpone it. If the file is
+ * missing or damaged, a new round simply begins.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -9,12 +9,12 @@ import { writeDurably } from "./host-dir.js";
 
 const FILE = "data-check.json";
 
-/** Times are those of the wall clock; 0 = never. */
+/** Times are wall-clock times, and 0 means never. */
 export interface CheckProgress {
-  /** When the last round began, and when the last round ended that read everything. */
+  /** When the latest round began, and when the latest round that read all data ended. */
   readonly begunAtMs: number;
   readonly completedAtMs: number;
-  /** The round goes on with this shard. Null between rounds. */
+  /** The shard with which the current round continues. Null between rounds. */
   readonly nextShardId: ShardId | null;
   /** Shards whose replicas here were found damaged, or could not be read. */
   readonly suspects: readonly ShardId[];

@@ -1,7 +1,9 @@
 /**
- * Keeps the room that a host needs to get out of a full disk. The reserve has two parts. The last free bytes of the disk
- * are one: the host counts as full before they are used. The file `reserve` is the other, for a disk that another
- * program fills: it is given up step by step, and its last piece only for a start.
+ * Reserves the space that a host needs to recover from a full disk. The reserve has two parts:
+ *
+ * - The last free bytes of the disk. The host considers the disk full before it uses them.
+ * - The file `reserve`, in case another program fills the disk. The host shrinks the file step by step, and releases
+ *   its last piece only in order to start.
  *
  * Invariant: nothing depends on the content of the file or on its existence, so it is never synced.
  */
@@ -22,16 +24,19 @@ const FILE_SHARE = 1 / 32;
 const START_BYTES = MIB / 2;
 /** With less free space the log cannot get its shortest segment. */
 const STARVED_BYTES = 1.5 * MIB;
-/** Room above the reserve with which writes resume. It is more than the log takes and gives back while it is short. */
+/**
+ * Writes resume at this much free space above the reserve. It exceeds the log's own fluctuation while its segments are
+ * short, so the state does not flap.
+ */
 const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
-/** The disk is looked at before writes at this rate can have reached the reserve. */
+/** An assumed write rate. The disk is polled again before writes at this rate could reach the reserve. */
 const FILL_BYTES_PER_MS = 250_000;
 const LOOK_MS = { min: 25, max: 1_000, onReserve: 250 };
-/** Pause after a write of the file has failed although there seemed to be room, as under a quota. */
+/** How long to wait after writing the file has failed despite apparent free space, as happens under a quota. */
 const RETRY_MS = 5_000;
 
-/** Runs the first write of a start, and gives the file up for it if the disk is full. */
+/** Runs the first write of a starting host. If the disk is full, deletes the reserve file to make space for it. */
 export async function startOnReserve<T>(files: Files, dataDir: string, write: () => Promise<T>): Promise<T> {
   const release = (): Promise<void> => files.remove(join(dataDir, RESERVE_FILE));
   if (!(await files.exists(join(dataDir, RESERVE_FILE)))) return await write();
@@ -39,7 +44,7 @@ export async function startOnReserve<T>(files: Files, dataDir: string, write: ()
   try {
     return await write();
   } catch (error) {
-    // The free space of a disk leaves quotas out.
+    // The reported free space does not reflect quotas, so the write can fail anyway.
     if (!isDiskFull(error)) throw error;
     await release();
     return await write();
@@ -50,9 +55,9 @@ export interface ReserveParts {
   readonly env: Pick<Env, "now" | "timers" | "logger" | "metrics">;
   readonly files: Files;
   readonly place: DataPlace;
-  /** True while the log finds no room. It also knows of quotas, which the free space of a disk leaves out. */
+  /** True while the log cannot get more space. Unlike the reported free space, this also reflects quotas. */
   isLogFull(): boolean;
-  /** Called after each look at the disk. */
+  /** Called after each poll of the disk. */
   onState(state: DiskState): void;
 }
 
@@ -60,7 +65,7 @@ export class DiskReserve {
   readonly #parts: ReserveParts;
   readonly #gauge: Gauge;
   #fileBytes = 0;
-  /** Undefined before the first look. */
+  /** True while the host is using the reserve. Undefined before the first poll. */
   #isInUse: boolean | undefined;
   #retryAtMs = 0;
   #hasWarned = false;
@@ -74,7 +79,7 @@ export class DiskReserve {
     this.#gauge = parts.env.metrics.gauge("drumline_disk_reserve_bytes", help);
   }
 
-  /** Looks at the disk now, and from then on by itself. Never rejects. */
+  /** Polls the disk now, and schedules the next poll. Never rejects. */
   look(): Promise<void> {
     this.#timer?.cancel();
     this.#looking ??= this.#adjust()
@@ -86,7 +91,7 @@ export class DiskReserve {
     return this.#looking;
   }
 
-  /** Takes the piece for the next start, if it is missing. Never rejects. */
+  /** Stops polling, and tries to restore the piece of the file that the next start needs. Never rejects. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -94,18 +99,18 @@ export class DiskReserve {
     if (this.#isInUse === true) await this.#grow(START_BYTES).catch(() => {});
   }
 
-  /** Resolves to the time until the next look. */
+  /** Grows or shrinks the reserve file, and reports the state. Resolves to the delay until the next poll. */
   async #adjust(): Promise<number> {
     const { files, place, isLogFull, onState } = this.#parts;
     const { freeBytes = 0, sizeBytes = 0 } = (await files.space?.(place.dataDir)) ?? {};
-    // Some file systems do not tell their size.
+    // Some file systems do not report their size.
     if (sizeBytes === 0) return LOOK_MS.max;
     if (this.#isInUse === undefined) await this.#measure();
     const keptFree = keptFreeBytes(sizeBytes);
     const wholeFile = reservePart(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
     const usable = freeBytes + this.#fileBytes;
     const roomBytes = usable - keptFree - wholeFile;
-    // A restart alone must not let writes resume.
+    // The margin also applies to the first poll. Otherwise a mere restart would let writes resume.
     const hasRoom = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
     const margin = this.#isInUse === true ? RESUME_BYTES : 0;
     this.#isInUse = !hasRoom || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
@@ -118,7 +123,10 @@ export class DiskReserve {
     return Math.max(LOOK_MS.min, Math.min(LOOK_MS.max, Math.min(roomBytes, logRoomBytes) / FILL_BYTES_PER_MS));
   }
 
-  /** Writes the whole file, and proves that there is room for `margin` more. Resolves to false if there is not. */
+  /**
+   * Restores the file to `bytes`, and proves that `margin` more bytes fit by writing them too. Resolves to false if
+   * they do not fit.
+   */
   async #restore(bytes: number, margin: number): Promise<boolean> {
     const { env } = this.#parts;
     if (env.now() < this.#retryAtMs) return false;
@@ -129,7 +137,7 @@ export class DiskReserve {
     return isWritten;
   }
 
-  /** Gives up half of the file at a time, because another program may take at once whatever becomes free. */
+  /** Releases only half of the file at a time, because another program may immediately take whatever becomes free. */
   async #ration(freeBytes: number): Promise<void> {
     const bytes = this.#fileBytes;
     if (bytes < START_BYTES) await this.#grow(Math.min(START_BYTES, Math.floor((bytes + freeBytes) / 2)));
@@ -137,7 +145,10 @@ export class DiskReserve {
       await this.#truncate(Math.max(START_BYTES, Math.floor(bytes / 2)));
   }
 
-  /** Resolves to false if the disk has taken only a part. The bytes are random, so that no file system packs them. */
+  /**
+   * Extends the file. Resolves to false if only a part fits. The bytes are random, so that no file system can compress
+   * them.
+   */
   async #grow(bytes: number): Promise<boolean> {
     if (bytes <= this.#fileBytes) return true;
     try {

@@ -88,7 +88,7 @@ export async function readExport(files: Files, directory: string): Promise<Expor
   return parseExport(new TextDecoder().decode(await readWhole(files, file)), file);
 }
 
-/** `file` names the text in errors. Throws DL_ERR_LOGDB_CORRUPT and DL_ERR_VERSION. */
+/** Error messages refer to the text as `file`. Throws DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
 export function parseExport(text: string, file: string): ExportDescription {
   let parsed: unknown;
   try {

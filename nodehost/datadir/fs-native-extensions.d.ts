@@ -1,4 +1,4 @@
-/** Types for the only function that is used of this package, which ships none. */
+/** This package ships no types, so this declares the only function that we use. */
 declare module "fs-native-extensions" {
   /**
    * Locks the whole file in the kernel. False if another descriptor holds the lock. Closing the descriptor releases it.

@@ -39,11 +39,14 @@ export interface HostIdentity {
 export interface StoredLevels {
   /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
   readonly featureLevel: number;
-  /** The highest level that masters have named. */
+  /** The highest level that the masters have announced. */
   readonly levelInForce: number;
 }
 
-/** Version 2 adds the levels. It is written only with them, because releases before 0.3 refuse it. */
+/**
+ * Version 2 adds the feature levels. It is written only when there are levels to store, because releases before 0.3
+ * refuse it.
+ */
 interface IdentityFile extends Partial<StoredLevels> {
   readonly version: 1 | 2;
   readonly hostId: string;
@@ -79,7 +82,7 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
     // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
     await handle.appendFile(`${process.pid}\n`);
   } catch (error) {
-    // The lock holds without the id, and a host must start on a full disk.
+    // The lock works without the process id, and a host must be able to start on a full disk.
     if (!isDiskFull(error)) {
       await handle.close();
       throw error;
@@ -165,12 +168,12 @@ export async function openHostFile(
   return { identity: { hostId, deploymentId, dataSetId, incarnation }, levels: { featureLevel, levelInForce } };
 }
 
-/** Releases before 0.3 cannot open the directory afterwards. */
+/** Stores the feature levels. Releases before 0.3 cannot open the directory afterwards. */
 export async function storeLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
   await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), version: 2, ...levels });
 }
 
-/** Only for a directory that has never had a replica. */
+/** Changes the deployment id. Use it only for a directory that has never had a replica. */
 export async function storeDeployment(files: Files, dataDir: string, deploymentId: number): Promise<void> {
   await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), deploymentId });
 }

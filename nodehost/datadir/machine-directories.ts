@@ -32,7 +32,7 @@ export class MachineDirectories {
     await this.#files.syncDirectory(this.#directory);
   }
 
-  /** Size of the files in the replica's directory, without those in directories below it. */
+  /** Size of the files in the replica's directory, excluding subdirectories. */
   async sizeBytes(key: ReplicaKey): Promise<number> {
     const directory = this.#pathOf(key);
     let sum = 0;

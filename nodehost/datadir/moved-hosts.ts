@@ -1,26 +1,27 @@
 /**
- * Distinguishes a host that has moved from a copy of its directory. Both look like a later start of a known directory
- * at another address. If the earlier start still answers at its own address, the newcomer is a copy.
+ * Distinguishes a host that has moved from a copy of its directory. Both appear as a later incarnation of a known
+ * directory at another address. If the earlier incarnation still answers at its own address, the new process is a copy.
  *
- * Invariant: a newcomer is refused until the earlier address has been checked, which takes some seconds. Its messages
- * must not count before, because a peer that has accepted a later start never accepts the earlier one again.
+ * Invariant: the new process is refused until the earlier address has been checked, which takes a few seconds.
+ * Accepting a copy too early would lock out the original, because a peer that has accepted a later incarnation never
+ * accepts the earlier one again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Hello, Transport } from "../transport/port.js";
 
-/** If the earlier address does not answer for this long, the host has moved. Longer than connecting may take. */
+/** If the earlier address does not answer for this long, the host has moved. It exceeds the connect timeout. */
 const MOVED_MS = 3_000;
 /**
  * A connection that is still open this long after the first message is alive. A dead one breaks earlier, when the
  * message is not acknowledged in time.
  */
 const ALIVE_MS = 6_000;
-/** Maximum number of newcomers that are being checked. If there are more, all checks start again. */
+/** Maximum number of new processes that are being checked. If there are more, all checks start again. */
 const WAITING_MAX = 1_024;
 
-/** The last accepted start, and its address. */
+/** The last accepted incarnation, and its address. */
 export interface EarlierStart {
   readonly raftAddress: string;
   readonly nonce: string;
@@ -31,7 +32,7 @@ type Line = Pick<Transport, "beat" | "flush" | "peerAt">;
 export class MovedHosts {
   readonly #env: Env;
   readonly #line: Line;
-  /** Time of each newcomer's first attempt, by the nonce of its start. */
+  /** When each new process first tried to connect, by the nonce of its incarnation. */
   readonly #sinceMs = new Map<string, TimeMs>();
 
   constructor(env: Env, line: Line) {
@@ -40,8 +41,8 @@ export class MovedHosts {
   }
 
   /**
-   * Returns if the newcomer is the host itself. Throws DL_ERR_SYSTEM_BUSY while that is uncertain, and
-   * DL_ERR_HOST_CLONED if the earlier start is alive.
+   * Returns normally if the new process is the host itself, which has moved. Throws DL_ERR_SYSTEM_BUSY while that is
+   * uncertain, and DL_ERR_HOST_CLONED if the earlier incarnation is still alive.
    */
   check({ hostId, incarnation, raftAddress }: Hello, earlier: EarlierStart): void {
     if (earlier.raftAddress === raftAddress || this.#line.peerAt === undefined) return;

@@ -1,12 +1,12 @@
 /**
- * Durable knowledge about other hosts. For each data directory (data set): its newest start, and the highest log
+ * Durable knowledge about other hosts. For each data directory (data set): its newest incarnation, and the highest log
  * sequence that it has acknowledged. For each replica: the data set from which it first sent a message. This detects
  * directories that were restored from an older copy, are used by two processes, or replace a lost one. Replicas in such
  * a directory must not vote.
  *
- * Invariant: the start of a peer and the data set of a replica are durable before they count. The acknowledged sequence
- * may be up to `LIMITS.peerSequenceLagMs` old; docs/reference/guarantees.md describes the consequence. Rows of the file `peers`
- * (row-file.ts):
+ * Invariant: a peer's incarnation and a replica's data set are durable before their messages are used. The acknowledged
+ * sequence may be up to `LIMITS.peerSequenceLagMs` old; docs/reference/guarantees.md describes the consequence. Rows of
+ * the file `peers` (row-file.ts):
  *   host <dataSetId>           JSON: hostId, counter, nonce, raftAddress, sequence
  *   replica <shard> <replica>  <dataSetId> <lineage>
  *   unproven <shard> <replica> a replica of this host that may not take part yet (identity-check.ts)
@@ -35,14 +35,14 @@ interface Known {
   readonly hostId: HostId;
   counter: number;
   nonce: string;
-  /** Where this start accepts connections; empty if a version before 0.2 wrote the row. */
+  /** Where this incarnation accepts connections; empty if a version before 0.2 wrote the row. */
   raftAddress: string;
   /**
-   * Nonce of the previous start, if this process has seen both. It distinguishes two running processes from an old
-   * copy.
+   * Nonce of the previous incarnation, if this process has seen both. It tells two processes that run concurrently
+   * apart from a restored old copy.
    */
   earlierNonce: string;
-  /** Highest durable log sequence that any start of this data set has acknowledged. */
+  /** Highest durable log sequence that any incarnation of this data set has acknowledged. */
   sequence: number;
   /** The write that makes counter and nonce durable. Undefined when it is done, or failed and must be repeated. */
   saving: Promise<void> | undefined;
@@ -88,9 +88,9 @@ export class PeerRegister implements PeerMemory {
 
   /**
    * Checks whether a peer may be accepted. Throws DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_HOST_MISMATCH, DL_ERR_HOST_CLONED
-   * or DL_ERR_DATA_STALE. An accepted start becomes the newest one; its messages count when `settled` returns
-   * undefined. `examine` is called before a later start replaces an earlier one, and throws if the earlier one may
-   * still run.
+   * or DL_ERR_DATA_STALE. An accepted incarnation becomes the newest one, and its messages may be used once `settled`
+   * returns undefined. `examine` is called before a later incarnation replaces an earlier one, and throws if the
+   * earlier one may still be running.
    */
   check(hello: Hello, examine: (earlier: EarlierStart) => void = () => {}): void {
     const { hostId, incarnation, deploymentId, dataSetId } = hello;
@@ -128,7 +128,8 @@ export class PeerRegister implements PeerMemory {
   }
 
   /**
-   * Returns undefined if the peer's start is durable here, otherwise the write to wait for. Messages count only then.
+   * Returns undefined if the peer's incarnation is durably recorded here, so that its messages may be used. Otherwise
+   * returns the write to wait for.
    */
   settled(from: Hello): Promise<void> | undefined {
     const known = this.#hosts.get(from.dataSetId);
@@ -137,8 +138,8 @@ export class PeerRegister implements PeerMemory {
   }
 
   /**
-   * Records how far the peer's log is durable. Returns false if a newer start of the peer is known: then its messages
-   * must be ignored.
+   * Records how far the peer's log is durable. Returns false if a newer incarnation of the peer is known: then its
+   * messages must be ignored.
    */
   acknowledge(from: Hello, sequence: number): boolean {
     const known = this.#hosts.get(from.dataSetId);
@@ -187,7 +188,7 @@ export class PeerRegister implements PeerMemory {
 
   // This directory.
 
-  /** Set if peers have refused this directory, during this or an earlier start. */
+  /** Set if peers have refused this directory, now or before a restart. */
   get refusal(): DirectoryRefusal | undefined {
     return this.#refusal;
   }
@@ -291,7 +292,7 @@ export async function demandUsable(place: Omit<RowFileOptions, "name">): Promise
   if (refusal !== undefined) throw new OpError(refusal.code, `${place.directory}: ${refusal.detail}`);
 }
 
-/** Throws unless this can be a later start of the known data set on the same disk. */
+/** Throws unless this can be a later incarnation of the known data set on the same disk. */
 function checkLater(hello: Hello, known: Known): void {
   const { hostId, incarnation, recoveredWalSequence } = hello;
   const { counter, nonce } = incarnation;

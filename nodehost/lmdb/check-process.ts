@@ -28,7 +28,7 @@ export class CheckProcess {
   #timer: NodeJS.Timeout | undefined;
   #settle: ((result: Walked) => void) | undefined;
 
-  /** The caller must call `check` immediately. */
+  /** Takes the idle child for this program, if there is one. The caller must call its `check` immediately. */
   static takeIdle(idle: IdleChecks, program: string): CheckProcess | undefined {
     const found = idle.get(program);
     idle.delete(program);
@@ -54,7 +54,7 @@ export class CheckProcess {
     child.stdin?.on("error", () => {});
   }
 
-  /** A large file takes long, so the time limit counts from the child's last sign of progress. */
+  /** Runs one check. A large file takes a long time, so the timeout counts from the child's last sign of progress. */
   async check(request: CheckRequest, signal: AbortSignal): Promise<Walked> {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");

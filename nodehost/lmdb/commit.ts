@@ -1,6 +1,6 @@
 /**
  * Commits to LMDB. Use only this function: it reports a full disk as DL_ERR_DISK_FULL, and handles every rejected
- * promise, because an unhandled one would end the process. lmdb rejects a commit with an error without a reason; the
+ * promise, because an unhandled one would crash the process. lmdb rejects a commit with an error without a reason; the
  * reason is in that error's promise `commitError`.
  *
  * A failed commit has changed nothing, and the environment can still be used.
@@ -19,18 +19,19 @@ import type { UseMark } from "./use-mark.js";
  */
 const PROBE_BYTES = 16 * 1024 * 1024;
 const PROBE_STEP_BYTES = 1024 * 1024;
-/** A commit that fails has taken all the room there was, so room for this much is new. */
+/** A commit that fails has used up all free space. So if this many bytes can be written, space has been freed since. */
 const NEW_ROOM_BYTES = 64 * 1024;
 
 /**
- * The commits of one environment. lmdb prints each failed one on stderr, so after a full disk the next is tried only
- * when there is new room. A few are tried without, at doubling distances, because a smaller one may fit into the file.
+ * Commits to one environment. lmdb prints each failed commit on stderr, so after a full disk the next commit is tried
+ * only when space has been freed. The 4th, 8th, 16th, … commit is tried regardless, because a smaller commit may fit
+ * into the file's free pages.
  */
 export class LmdbWriter {
   readonly #directory: string;
   readonly #mark: Pick<UseMark, "onCommit"> | undefined;
   #full: unknown;
-  /** Commits that were asked for since the disk is full. */
+  /** Number of commits requested since the disk became full. */
   #asked = 0;
 
   constructor(directory: string, mark?: Pick<UseMark, "onCommit">) {
@@ -38,7 +39,7 @@ export class LmdbWriter {
     this.#directory = directory;
   }
 
-  /** As `commitLmdb`. `begin` is called at once unless the last commit found the disk full. */
+  /** Like `commitLmdb`. Calls `begin` synchronously, unless the last commit found the disk full. */
   async commit(begin: () => Promise<unknown>): Promise<void> {
     if (this.#full !== undefined) {
       this.#asked += 1;
@@ -88,7 +89,7 @@ function isShortWrite(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === constants.errno.EIO;
 }
 
-/** Tests by writing, because statfs does not know quotas. */
+/** Tests by writing, because statfs does not reflect quotas. */
 async function isDiskFullAt(directory: string, bytes: number): Promise<boolean> {
   const path = join(directory, "room-probe");
   try {

@@ -1,4 +1,4 @@
-/** What the LMDB files of one host share. */
+/** Resources that all LMDB files of one host share. */
 import type { RootDatabase } from "lmdb";
 import type { SharedByStores } from "../../shared/types/storage.js";
 import type { IdleChecks } from "./check-process.js";
@@ -10,7 +10,7 @@ export class HostResources {
   readonly pageCache = new PageCache();
   readonly #largeValues = new LargeValueLoader();
 
-  /** A file that is opened without a host shares nothing. */
+  /** Returns the host's resources. A file that is opened without a host gets resources of its own. */
   static of(shared: SharedByStores = {}): HostResources {
     const resources = shared.resources instanceof HostResources ? shared.resources : new HostResources();
     shared.resources = resources;

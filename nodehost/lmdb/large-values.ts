@@ -1,6 +1,6 @@
 /**
  * Brings a large value into the page cache with one read. Through the memory map, the event loop would wait for the disk
- * once per page. lmdb does not tell where a value lies, so this searches the B-tree with ordinary reads.
+ * once per page. lmdb does not expose the position of a value, so this searches the B-tree with ordinary reads.
  *
  * Invariant: as in read-ahead.ts, this is only a hint, and gives up at anything unexpected.
  */
@@ -14,7 +14,7 @@ const LARGE_BYTES = 16 * 1024;
 /** The search stays on for this many reads after a large value. */
 const READS_AFTER_LARGE = 64;
 
-/** Tells whether the next value of a file is likely to be large, from the values before it. */
+/** Predicts from the previous values of a file whether the next one is large. */
 export class LargeValueHistory {
   #remaining = 0;
 
@@ -30,7 +30,9 @@ export class LargeValueHistory {
 export class LargeValueLoader {
   #buffer: Buffer | undefined;
 
-  /** Returns the part of the file that it has loaded, if the key has a value with pages of its own. Never throws. */
+  /**
+   * Loads the key's value if it is stored in overflow pages, and returns the loaded range of the file. Never throws.
+   */
   load(file: string, key: Buffer): { readonly start: number; readonly end: number } | undefined {
     try {
       const descriptor = openSync(file, "r");

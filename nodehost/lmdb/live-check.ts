@@ -2,8 +2,8 @@
  * Checks the records of an LMDB environment that is in use, in a child process (live-reader.ts), because damaged pages
  * crash the process that reads them.
  *
- * Invariants: as in walk.ts, only the child's verdict or its crash counts as damage. No reader of a child stays behind
- * in the lock file, where it would keep LMDB from reusing pages.
+ * Invariants: as in walk.ts, only the child's verdict or its crash counts as damage. A child never leaves a stale
+ * reader slot in the lock file, which would keep LMDB from reusing pages.
  */
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -18,14 +18,17 @@ export interface LiveCheck {
   readonly idle: IdleChecks;
   /** A module that calls `checkAsChild`. */
   readonly program: URL;
-  /** Compares counts and sums even under writes. The file reuses no pages meanwhile. */
+  /**
+   * Reads everything in one transaction, so that counts and checksums can be compared even under concurrent writes. The
+   * file cannot reuse pages meanwhile.
+   */
   readonly isWhole?: boolean;
   readonly signal: AbortSignal;
 }
 
 /**
  * Rejects with DL_ERR_LOGDB_CORRUPT for damage, with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could
- * not run to its end. Settles when no child has the file open.
+ * not finish. Settles when no child has the file open.
  */
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");
@@ -34,7 +37,8 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
     withoutPreloads((env) => run(check, () => new CheckProcess(check.idle, program, env)));
   const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
-  // A finding costs the replica its place. Damage on the disk is found again, and a mishap of one process is not.
+  // A damaged replica is replaced, so confirm the verdict with a second child. Real damage is found again, whereas a
+  // random failure of one process is not.
   const { verdict, ended } = first.verdict === "damaged" ? await read() : first;
   if (verdict === "sound") return;
   if (verdict === "damaged") throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: its check ended with: ${ended}`);

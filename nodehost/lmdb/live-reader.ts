@@ -1,10 +1,10 @@
 /**
- * The child process of live-check.ts: reads all records of an environment while its host writes to it. It tells on stdout
- * how far it got (walk-steps.ts), with a dot for each slice, and on stderr what stopped it.
+ * The child process of live-check.ts. It reads all records of an environment while the host writes to it. It reports
+ * its progress on stdout (walk-steps.ts), with a dot for each slice, and any error on stderr.
  *
- * Invariant: LMDB reuses no page that an open reader may need. So a transaction ends with the first slice that finds it
- * more than `COMMITS_MAX` commits old, and the next one goes on at the following key. Only the check after a crash
- * keeps one transaction to its end, because it must compare the totals.
+ * LMDB reuses no page that an open reader may need, so a long transaction would make the file grow. Invariant: after a
+ * slice, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new one continues at the next key.
+ * Only the check after a crash uses a single transaction, because it must compare the totals.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -31,7 +31,7 @@ const COMMITS_MAX = 8;
 const SLICE = { bytes: 4 * 1024 * 1024, ms: 100 };
 const NICENESS = 10;
 const [STDOUT, STDERR] = [1, 2];
-/** lmdb passes a buffer that it uses again, with the `length` of the value. */
+/** Decodes without copying. lmdb passes a reused buffer, whose `length` is set to the length of the value. */
 const UNCOPIED = {
   encode: (value: Uint8Array) => value,
   decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
@@ -43,7 +43,7 @@ export interface CheckRequest {
   readonly isWhole: boolean;
 }
 
-/** The whole program of a child. It checks one environment per request, and exits after a check that does not pass. */
+/** The main function of a child. It checks one environment per request, and exits after a check that does not pass. */
 export async function checkAsChild(createChecker: () => RecordChecker): Promise<never> {
   try {
     yieldProcessor();
@@ -52,7 +52,7 @@ export async function checkAsChild(createChecker: () => RecordChecker): Promise<
     writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
     writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
   }
-  // A preload may have left timers or servers.
+  // Exit explicitly, because a preloaded module may have left timers or servers running.
   process.exit(0);
 }
 
@@ -76,7 +76,10 @@ function yieldProcessor(): void {
   }
 }
 
-/** Leaves the disk to the host. The dot also ends a child whose parent is gone, with EPIPE. */
+/**
+ * Limits the read rate, to leave disk bandwidth to the host. Writing the dot also makes an orphaned child exit with
+ * EPIPE.
+ */
 function pace(bytes: number, tookMs: number): void {
   writeSync(STDOUT, ".");
   const restMs = (1_000 * bytes) / LIMITS.dataCheckBytesPerSecond - tookMs;
@@ -119,14 +122,14 @@ function readSlice(
 ): { readonly last: Buffer; readonly bytes: number } | undefined {
   const endMs = performance.now() + SLICE.ms;
   let [last, bytes] = [after, 0];
-  // Without a start, a range leaves out the keys that begin with a byte below 5.
+  // Without `start`, lmdb would skip the keys whose first byte is below 5.
   const range = { start: after ?? Buffer.of(0), exclusiveStart: after !== undefined, transaction };
   for (const { key, value } of db.getRange(range)) {
-    // This also ends the reading of pages that form a cycle.
+    // This check also stops the scan if damaged pages form a cycle.
     if (last !== undefined && key.compare(last) <= 0) throw new Error("the keys are out of order");
     checker.add(key, value);
     bytes += key.length + value.length;
-    // A range does not use the keys of the inner pages, which guide a search.
+    // A range scan does not use the keys in the branch pages, so verify those with a lookup.
     if (db.get(key, { transaction }) === undefined) throw new Error("a record is not found by its key");
     last = key;
     if (bytes >= SLICE.bytes || performance.now() >= endMs) return { last, bytes };

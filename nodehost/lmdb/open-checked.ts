@@ -1,7 +1,8 @@
 /**
- * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have been its cause. If use-mark.ts says
- * so, a child process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop. After
- * any other crash the host checks the file while it is in use. A file that is mostly free is rewritten (rewrite.ts).
+ * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have caused the crash. If use-mark.ts
+ * considers that possible, a child process first reads all pages (walk.ts), so that damage becomes an error instead of
+ * a restart loop. After any other crash, the host checks the file while it is in use. A file that consists mostly of
+ * free pages is rewritten (rewrite.ts).
  */
 
 import { channel } from "node:diagnostics_channel";
@@ -18,23 +19,29 @@ import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewrit
 import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
 
-/** For deploy/launcher/gc-flags.cjs. Only the command may change the flags of its process. */
+/**
+ * deploy/launcher/gc-flags.cjs subscribes to this channel. A library must not change the flags of its process, so only
+ * the `drumline` command does.
+ */
 const OPENED = channel("drumline:disk-store-opened");
 
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
   readonly directory: string;
-  /** Undefined unless the file was mostly free. */
+  /** The result of the rewrite. Undefined unless the file consisted mostly of free pages. */
   readonly rewrite?: LmdbRewrite | undefined;
   /** File name for error messages. */
   readonly file: string;
   /** Size of the file when it was opened. */
   readonly bytes: number;
-  /** It is checked before its use, so the caller should compare the content with its stored sums. */
+  /**
+   * True if the file needs a check before it is used. The caller should then compare the content with its stored
+   * checksums.
+   */
   readonly isUnclean: boolean;
-  /** For `withReadAhead`. This and the other optional members are absent on a simulated disk. */
+  /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
-  /** For its `LmdbWriter`. */
+  /** The mark to pass to the file's `LmdbWriter`. */
   readonly mark?: UseMark;
   /** Like `db.get`, but counts the read for `isCold`, and loads a cold large value in one piece. */
   get?(key: Buffer): Buffer | undefined;
@@ -42,20 +49,26 @@ export interface CheckedLmdb {
   isCold?(): boolean;
   /** True from a start after a crash, until `check` has passed. */
   isUnchecked?(): boolean;
-  /** Reads all records while it stays in use; see live-check.ts. */
+  /** Verifies all records while the file stays in use; see live-check.ts. */
   check?(program: URL, signal: AbortSignal): Promise<void>;
-  /** Ends a check first. */
+  /** Cancels any running check, then closes the file. */
   close(): Promise<void>;
 }
 
-/** Runs the rewrites of files that share a disk. A rewrite whose signal is aborted need not wait, since it copies nothing. */
+/**
+ * Queues the rewrites of files that share a disk. A rewrite whose signal is aborted need not wait, because it copies
+ * nothing.
+ */
 export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
 
 export interface OpenOptions extends RewriteOptions {
   readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedByStores }) | undefined;
   readonly inTurn?: RewriteQueue | undefined;
   readonly coding?: Coding;
-  /** The caller runs `check` soon if the file `isUnchecked`. Default: after a crash, the file is checked first. */
+  /**
+   * Set it if the caller will run `check` soon whenever `isUnchecked` is true. By default, the file is checked before
+   * it is opened after a crash.
+   */
   readonly checksLater?: boolean;
 }
 
@@ -73,7 +86,7 @@ export async function openCheckedLmdb<T>(
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
   await removeCopy(directory);
   if (isUnclean && bytes > 0) await walkLmdb(directory);
-  // The first reads may already crash this process, and the next start must know.
+  // Create the mark now, because even the first reads may crash this process, and the next start must know that.
   if (bytes > 0) await mark.create();
   const open = () =>
     openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", noReadAhead: true, ...options.coding });
@@ -121,7 +134,7 @@ type CheckTarget = Pick<LiveCheck, "db" | "directory" | "idle">;
 
 /** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
 class Checks {
-  /** No check has passed since the crash. */
+  /** True until a check has passed after a crash. */
   isDue: boolean;
   readonly #mark: UseMark;
   readonly #target: CheckTarget;

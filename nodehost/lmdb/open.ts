@@ -20,7 +20,7 @@ const BLOCK_BYTES = 512;
 
 const { EACCES, EAGAIN, EDQUOT, EINTR, EIO, EMFILE, ENFILE, ENOENT, ENOLCK, ENOMEM, ENOSPC, EPERM, EROFS } =
   constants.errno;
-/** lmdb gives errors of the system by their numbers. EINVAL is left out, because damaged numbers cause it. */
+/** lmdb reports system errors by number. EINVAL is omitted, because damaged data can cause it too. */
 const OF_SYSTEM: readonly unknown[] = [
   EACCES,
   EAGAIN,
@@ -37,20 +37,23 @@ const OF_SYSTEM: readonly unknown[] = [
   EROFS,
 ];
 
-/** True if the operating system has refused something, so that the error says nothing about the content of a file. */
+/** True if the error comes from the operating system, and so says nothing about the content of a file. */
 export function isSystemFailure(error: unknown): boolean {
   if (isDiskFull(error) || systemCode(error) !== undefined) return true;
   return isError(error) && "code" in error && OF_SYSTEM.includes(error.code);
 }
 
-/** How lmdb turns keys and values into bytes, and back. Default: ordered keys, and a buffer of its own for each value. */
+/** How lmdb turns keys and values into bytes, and back. Default: ordered keys, and a new buffer for each value. */
 export interface Coding {
   readonly keyEncoding?: "binary";
-  /** `decode` gets a buffer that lmdb uses again, with the `length` of the value. */
+  /** `decode` receives a reused buffer, whose `length` is set to the length of the value. */
   readonly encoder?: { encode(value: Uint8Array): Uint8Array; decode(bytes: Buffer): unknown };
 }
 
-/** Copies small values into Node's pool of buffers, which is much faster. A value that is kept keeps its whole pool. */
+/**
+ * Copies small values into Node's buffer pool, which is much faster than allocating. A retained value keeps its whole
+ * pool buffer in memory.
+ */
 export const POOLED_VALUES: Coding = {
   encoder: {
     encode: (value) => value,

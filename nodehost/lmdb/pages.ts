@@ -8,7 +8,7 @@
 
 export const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
 const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
-/** Offsets in the first two pages. The one with the higher transaction is valid. */
+/** Offsets in the two meta pages at the start of the file. The page with the higher transaction id is the valid one. */
 export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
 export const MAGIC = 0xbeefc0de;
 const PAGE_NUMBER_BYTES = 6;
@@ -21,7 +21,7 @@ export interface LargeValue {
 
 export interface Leaf {
   readonly records: number;
-  /** The values that have pages of their own. */
+  /** The values that are stored in overflow pages. */
   readonly values: readonly LargeValue[];
 }
 
@@ -43,7 +43,7 @@ export function findChild(page: Buffer, key: Buffer): number {
   return numberAt(page, findNode(page, PAGE.isBranch, key));
 }
 
-/** Undefined if the leaf does not have the key, or holds its value itself. */
+/** Returns undefined if the leaf does not have the key, or stores its value inline. */
 export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefined {
   const node = findNode(page, PAGE.isLeaf, key);
   return compareWithNode(key, page, node) === 0 ? largeValueAt(page, node) : undefined;

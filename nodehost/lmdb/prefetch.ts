@@ -1,6 +1,6 @@
 /**
  * Reads the pages of records on other threads. LMDB maps its file, so a read of a page that is not in the page cache
- * stops the event loop, and with it all shards of the host.
+ * blocks the event loop, and with it all shards of the host.
  */
 import type { RootDatabase } from "lmdb";
 
@@ -19,7 +19,7 @@ export class Prefetcher {
     this.#db = db;
   }
 
-  /** Never rejects: the read that follows meets the same problem. */
+  /** Loads the key's pages. Never rejects, because the read that follows will report the same problem. */
   fetch(key: Buffer): Promise<void> {
     if (this.#keys.push(key) === 1) this.#lastRound = this.#lastRound.then(() => this.#runRound());
     return this.#lastRound;

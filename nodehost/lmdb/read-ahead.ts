@@ -3,15 +3,15 @@
  * because it makes every cold record cost hundreds of kilobytes, and lmdb cannot move a cursor on another thread. So this
  * follows the B-tree with ordinary reads: a window of pages at a time, each window in the order of the file.
  *
- * Invariant: this is only a hint. No byte that it reads reaches a caller, and at anything unexpected, such as damage or
- * the layout of another platform, it ends and leaves the scan to wait for its own pages.
+ * Invariant: this is only a hint. No byte that it reads reaches a caller. On anything unexpected, such as damage or
+ * another platform's layout, it stops, and the scan loads its pages through page faults.
  */
 
 import { type FileHandle, open } from "node:fs/promises";
 import { defined } from "../../shared/assert.js";
 import { childrenOf, DEPTH_MAX, type Leaf, leafOf, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
 
-/** A scan needs room for about three windows in the page cache. */
+/** A scan needs space for about three windows in the page cache. */
 const WINDOW_BYTES = 32 * 1024 * 1024;
 const BRANCHES_AT_ONCE = 256;
 /** Reading across a gap of this size costs less than a second read. */
@@ -21,11 +21,11 @@ class ReadAhead {
   readonly #windows: AsyncGenerator<number>;
   readonly #closed = new AbortController();
   #next: Promise<number> | undefined;
-  /** The number of records that are read, without and with the newest window. */
+  /** The number of records that have been loaded, excluding and including the newest window. */
   #safe = 0;
   #read = 0;
 
-  /** The scan must have a read transaction, or the file no writer, so that no page is used again meanwhile. */
+  /** The scan must have a read transaction, or the file no writer, so that no page is reused meanwhile. */
   constructor(file: string) {
     this.#windows = windowsOf(file, WINDOW_BYTES, this.#closed.signal);
   }
@@ -55,11 +55,12 @@ class ReadAhead {
 }
 
 /**
- * Runs a scan of all records from the first. It awaits `pass` before each further step, with the number of records that
- * it has read. A simulated disk has no `file`.
+ * Runs `scan`, which must read all records from the first one. Before each further step, `scan` awaits `pass` with the
+ * number of records that it has read. `file` is undefined on a simulated disk.
  *
- * Each read waits for a round of the event loop, which on a busy host takes longer than scanning cached pages. So nothing
- * is read until `isNeeded` first returns true. The scan then waits while this catches up from the first record.
+ * Each read-ahead costs an iteration of the event loop, which on a busy host takes longer than scanning cached pages.
+ * So nothing is read ahead until `isNeeded` first returns true. The scan then waits while the read-ahead catches up
+ * from the first record.
  */
 export async function withReadAhead(
   file: string | undefined,
@@ -106,7 +107,7 @@ interface TreeFile {
   readonly signal: AbortSignal;
   readonly pageSize: number;
   readonly windowPages: number;
-  /** So many leaves fill a window on average, with the pages of their values. */
+  /** The average number of leaves that fill a window, including the overflow pages of their values. */
   readonly windowLeaves: number;
 }
 
@@ -173,7 +174,7 @@ class Tree {
   }
 }
 
-/** Sorts the pages, and yields those that one read covers. */
+/** Sorts the pages, and yields them in groups that one read can cover. */
 function* runsOf(pages: readonly number[], pageSize: number): Generator<number[]> {
   let run: number[] = [];
   for (const page of Float64Array.from(pages).sort()) {

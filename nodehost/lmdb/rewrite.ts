@@ -21,11 +21,11 @@ type Db = RootDatabase<Buffer, Buffer>;
 const FILE = "data.mdb";
 const COPY = "rewrite";
 const KEYS = { keyEncoding: "binary" } as const;
-/** A smaller gain is not worth the time of a start. */
+/** Freeing less than this is not worth delaying the start. */
 const GAIN_BYTES_MIN = 1024 * 1024;
-/** Room for the pages that the copy's own commits leave free. */
+/** Extra space for the pages that the copy's own commits leave free. */
 const MARGIN_BYTES = 256 * 1024;
-/** A transaction ends at these. */
+/** Limits of one transaction of the copy. */
 const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };
 /** Interval of the log lines that report the progress of a copy. */
 const PROGRESS_MS = 5_000;
@@ -33,16 +33,16 @@ const PROGRESS_MS = 5_000;
 type LogEnv = Pick<Env, "logger" | "now">;
 
 export interface RewriteOptions {
-  /** Ends the copy after its current transaction. The file then stays as it is. */
+  /** Cancels the copy after its current transaction. The file then stays unchanged. */
   readonly signal?: AbortSignal | undefined;
   readonly env?: LogEnv | undefined;
 }
 
-/** What became of a file that was mostly free. */
+/** The result of trying to rewrite a file that consisted mostly of free pages. */
 export interface LmdbRewrite {
   readonly fileBytes: number;
   readonly usedBytes: number;
-  /** Why the file stays as it is; undefined if it was rewritten. */
+  /** Why the file was left unchanged; undefined if it was rewritten. */
   readonly problem?: string;
 }
 
@@ -62,12 +62,12 @@ export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: n
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
 }
 
-/** The size of the data. The file can be far larger, as after a slow backup. */
+/** The size of the data. The file can be far larger, for example after a slow backup. */
 export function usedBytesOf(db: Db): number {
   return soundPagesOf(db)?.usedBytes ?? 0;
 }
 
-/** Without `fileBytes`, the size of its pages counts. */
+/** True if a rewrite is worthwhile. `fileBytes` defaults to the total size of the file's pages. */
 export function isMostlyFree(db: Db, fileBytes?: number): boolean {
   const pages = soundPagesOf(db);
   if (pages === undefined) return false;
@@ -108,7 +108,7 @@ export async function rewriteLmdb(
       return stayed;
     }
     await rename(join(directory, COPY, FILE), join(directory, FILE));
-    // Otherwise a power loss could bring the old file back, after commits to the new one.
+    // Sync the directory. Otherwise a power loss could bring the old file back after commits to the new one.
     const handle = await open(directory, "r");
     await handle.sync().finally(() => handle.close());
     env?.logger.info(sizes, "the file of a shard was mostly free, and is rewritten");

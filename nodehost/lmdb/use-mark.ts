@@ -1,9 +1,9 @@
 /**
- * The file `in-use` exists while the LMDB beside it is open, so it tells the next start of a crash. Its length tells
+ * The file `in-use` exists while the LMDB beside it is open, so the next start can detect a crash. Its length tells
  * whether damaged pages may have been the cause:
  *
  *   0  They may, so the next start checks the file before it opens it. Versions before 0.7 do that at any length.
- *   1  The next start opens the file at once, and checks it in the background.
+ *   1  The next start opens the file immediately, and checks it in the background.
  *
  * Invariant: the length is 0 until the check after a crash has passed, and during the first commit, because only a
  * commit reads the list of free pages. So damage that crashes a start is found by the next one.
@@ -13,7 +13,7 @@ import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
 
 export class UseMark {
-  /** How the last process has left the file. */
+  /** The state in which the previous process left the file. */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;
   readonly #path: string;
@@ -50,7 +50,10 @@ export class UseMark {
     this.#update();
   }
 
-  /** A stop does not spare the file a check that is due. It is no crash either, so that check stays in the background. */
+  /**
+   * Removes the mark, unless a check is still due: a clean stop must not skip that check. A clean stop is no crash
+   * either, so the next start runs the check in the background.
+   */
   async close(isCheckDue: boolean): Promise<void> {
     if (isCheckDue) this.#setLength(1);
     else await rm(this.#path, { force: true });
@@ -60,13 +63,16 @@ export class UseMark {
     this.#setLength(Number(this.#isSound && this.#firstCommit !== "running"));
   }
 
-  /** A length needs no space on a full disk. It needs no flush either, since the crash of a process does not lose it. */
+  /**
+   * The state is stored as a length because that needs no space on a full disk. It needs no sync either, because it
+   * survives a crash of the process.
+   */
   #setLength(length: number): void {
     try {
       if (length !== this.#length) truncateSync(this.#path, length);
       this.#length = length;
     } catch {
-      // The file is checked after a crash with either length.
+      // Ignore the error: with either length, the file is checked after a crash.
     }
   }
 }

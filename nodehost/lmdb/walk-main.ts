@@ -1,6 +1,7 @@
 /**
- * Child process of walk.ts: reads a whole LMDB environment. Arguments: directory, and "read", "abort" or "write" for what
- * becomes of a change. It tells on stdout how far it got (walk-steps.ts), and on stderr what stopped it.
+ * The child process of walk.ts, which reads a whole LMDB environment. Its arguments are the directory and a mode:
+ * "read" only reads, "abort" also makes a change and aborts it, and "write" commits changes. It reports its progress on
+ * stdout (walk-steps.ts), and any error on stderr.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +15,7 @@ import { WalkStep } from "./walk-steps.js";
 type Db = RootDatabase<Uint8Array | number, Buffer>;
 
 const COMMITS = 4;
-/** LMDB searches far into its list of free pages for a gap of this size. */
+/** To find this much contiguous space, LMDB must read much of its list of free pages. */
 const ABORTED_BYTES = 4 * 1024 * 1024;
 const KEY = Buffer.from("~");
 /** At most the size of a page, so that each page of a value is read. */
@@ -27,7 +28,7 @@ const CODING = {
   },
   encoder: { encode: (value: Uint8Array) => value, decode: sumOf },
 };
-/** Without a start, a range leaves out the keys that begin with a byte below 5. */
+/** Without `start`, lmdb would skip the keys whose first byte is below 5. */
 const ALL = { start: Buffer.of(0) };
 const [STDOUT, STDERR] = [1, 2];
 
@@ -94,5 +95,5 @@ try {
   writeSync(STDERR, `${errorText(error)}\n`);
   writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
 }
-// A preload may have left timers or servers.
+// Exit explicitly, because a preloaded module may have left timers or servers running.
 process.exit(0);

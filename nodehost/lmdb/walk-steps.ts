@@ -1,9 +1,12 @@
-/** The lines with which walk-main.ts tells walk.ts how far it got. An exit code could also come from Node or a preload. */
+/**
+ * The lines with which walk-main.ts reports its progress to walk.ts. Exit codes would be ambiguous, because Node or a
+ * preloaded module could also set them.
+ */
 export const WalkStep = {
-  /** The next thing that the child does is to open the environment. A crash after this line is caused by its pages. */
+  /** The child is about to open the environment. A crash after this line is attributed to damaged pages. */
   Begun: "drumline walk: begun\n",
   Sound: "drumline walk: sound\n",
   Damaged: "drumline walk: damaged\n",
-  /** The operating system has refused something, which says nothing about the pages. */
+  /** An error of the operating system stopped the child. That says nothing about the pages. */
   Hindered: "drumline walk: hindered\n",
 } as const;

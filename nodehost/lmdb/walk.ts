@@ -5,8 +5,8 @@
  * aborts its change. Run it before opening an environment: damage then becomes an error, instead of a host that crashes at
  * every start.
  *
- * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could not
- * run has found nothing.
+ * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could
+ * not run is no evidence of damage.
  */
 import { execFile } from "node:child_process";
 import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
@@ -21,19 +21,25 @@ import { WalkStep } from "./walk-steps.js";
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
 const FILE = "data.mdb";
 const COPY = "drumline-walk-";
-/** A copy must leave this much of its disk to the other parts of a start. */
+/** The temporary copy must leave this much free space for the rest of the host's startup. */
 const LEFT_BYTES = 16 * 1024 * 1024;
-/** Signals with which a process ends itself. All others come from outside, as from an operator or the OOM killer. */
+/**
+ * Signals that mean that the process itself crashed. All others come from outside, for example from an operator or the
+ * OOM killer.
+ */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
 export interface Walked {
-  /** `notBegun`: the child has not reached the environment. `unfinished`: something else than its pages stopped it. */
+  /**
+   * `notBegun`: the child exited before it opened the environment. `unfinished`: something other than damage stopped
+   * it.
+   */
   readonly verdict: "sound" | "damaged" | "notBegun" | "unfinished";
-  /** How the child ended. */
+  /** The cause of the child's exit, for error messages. */
   readonly ended: string;
 }
 
-/** Rejects with DL_ERR_LOGDB_CORRUPT for damage, and with DL_ERR_STORAGE_FAILED if the check could not run to its end. */
+/** Rejects with DL_ERR_LOGDB_CORRUPT for damage, and with DL_ERR_STORAGE_FAILED if the check could not finish. */
 export async function walkLmdb(directory: string): Promise<void> {
   const file = join(directory, FILE);
   const { size } = await stat(file);
@@ -45,7 +51,7 @@ export async function walkLmdb(directory: string): Promise<void> {
   } finally {
     if (copy !== undefined) await rm(copy, { recursive: true, force: true });
   }
-  // The obstacle may have been one for writers only, such as a full or read-only disk.
+  // Retry read-only, because the failure may affect only writers, for example on a full or read-only disk.
   const isHindered = walked.verdict === "unfinished" || (copy === undefined && walked.verdict === "notBegun");
   if (isHindered) walked = await walk([directory, "read"], timeoutMs);
   const { verdict, ended } = walked;
@@ -58,8 +64,9 @@ export async function walkLmdb(directory: string): Promise<void> {
 }
 
 /**
- * The preloads in NODE_OPTIONS are meant for the application, and may fail in a second process, as one that listens on a
- * port does. The child gets them only if it cannot begin without, because they may also be what finds its packages.
+ * Runs the child without NODE_OPTIONS first. Its preloaded modules are meant for the application, and may fail in a
+ * second process, for example by listening on a port. If the child cannot start that way, it is retried with
+ * NODE_OPTIONS, because a preloaded module may be needed to resolve packages.
  */
 export async function withoutPreloads(runChild: (env: NodeJS.ProcessEnv) => Promise<Walked>): Promise<Walked> {
   const { NODE_OPTIONS, ...env } = process.env;
@@ -71,7 +78,7 @@ function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
   return withoutPreloads((env) => run(args, env, timeoutMs));
 }
 
-/** Undefined if there is no space for a copy. */
+/** Copies the environment to a temporary directory, and returns that. Returns undefined if there is no space. */
 async function copied(directory: string, size: number): Promise<string | undefined> {
   // Left over from a walk that was killed.
   for (const name of await readdir(directory)) {
@@ -106,7 +113,7 @@ function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): 
   }).catch((error: unknown) => ({ verdict: "notBegun", ended: errorText(error) }));
 }
 
-/** How a child process has ended. */
+/** The exit status of a child process. */
 interface Ending {
   readonly signal?: string | null | undefined;
   readonly code?: unknown;

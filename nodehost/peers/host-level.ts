@@ -3,7 +3,7 @@
  * refused. Without masters each shard has the lowest level of its members' hosts, and no peer is refused.
  *
  * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
- * an older version can go back behind what was written at that level.
+ * an older version can fall below the level at which data was written.
  */
 import type { Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
@@ -29,13 +29,13 @@ export interface HostLevelOptions {
 }
 
 export class HostLevel {
-  /** The levels that peers have shown in their handshakes. */
+  /** The levels that peers have reported in their handshakes. */
   readonly peers: PeerLevels;
   readonly #options: HostLevelOptions;
   readonly #logRateLimit: LogRateLimit;
   #stored: StoredLevels;
   #wanted: StoredLevels;
-  /** The highest level that the masters have named, durable or not. */
+  /** The highest level that the masters have announced, durable or not. */
   #told = FEATURE_LEVEL_MIN;
   #storing: Promise<void> = Promise.resolve();
   #isClosed = false;
@@ -52,7 +52,7 @@ export class HostLevel {
   /** The level that all replicas of a shard are known to support. `replica` is the one on this host. */
   of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
     if (this.#options.hasMasters) return Math.max(this.#stored.levelInForce, Math.min(this.#told, HOSTS_LEVEL_MIN - 1));
-    // A replica that joins knows no members at first.
+    // A joining replica does not know the members yet.
     if (replica === undefined || replica.membership.voters.size === 0) return FEATURE_LEVEL_MIN;
     let level = FEATURE_LEVEL;
     for (const [replicaId, target] of membersOf(replica.membership)) {
@@ -61,7 +61,7 @@ export class HostLevel {
     return level;
   }
 
-  /** Takes the level in force from a master's reply. Resolves when it is durable, or could not be stored. */
+  /** Adopts the level in force from a master's reply. Resolves when it is durable, or could not be stored. */
   learn(level: number): Promise<void> {
     if (level > FEATURE_LEVEL && this.#logRateLimit.due("newer")) {
       this.#options.env.logger.error({ error: newerNeeded(level) }, "other hosts refuse this host");
@@ -70,7 +70,7 @@ export class HostLevel {
     return this.#raise(this.#told, this.#told);
   }
 
-  /** Notes that a replica holds data of this level, so that older versions do not open the directory. */
+  /** Records that a replica holds data of this level, so that older versions do not open the directory. */
   keep(level: number): Promise<void> {
     return this.#raise(level, 0);
   }

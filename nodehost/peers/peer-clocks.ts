@@ -1,8 +1,9 @@
 /**
- * The times of other hosts, from their handshakes. They give a shard its time while its host has none from the masters.
+ * The clocks of other hosts, as reported in their handshakes. A shard uses them while its host has no time from the
+ * masters.
  *
- * A host's time runs on its steady clock, so one reading per connection is enough. The reading is older than its
- * arrival, so a peer's time is never overestimated. It stays valid after the peer has gone.
+ * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading was taken
+ * before it arrived, so a peer's time is never overestimated. It stays valid after the peer has disconnected.
  */
 import { type ClockVote, countVotes } from "../../shared/clock-votes.js";
 import { machineOf } from "../../shared/input/host-port.js";
@@ -17,9 +18,9 @@ interface Clock extends ClockVote {
 
 export class PeerClocks {
   readonly #addressBook: Pick<AddressBook, "resolve">;
-  /** `offsetMs` is undefined for a host that tells no time: one without masters, or before version 0.5. */
+  /** `offsetMs` is undefined for a host that reports no time: one without masters, or before version 0.5. */
   readonly #clocks = new Map<HostId, Clock>();
-  /** For members whose target is an address. */
+  /** The host ids of members that are addressed by `host:port`. */
   readonly #hostIds = new Map<Target, HostId>();
   #changes = 0;
 
@@ -27,7 +28,7 @@ export class PeerClocks {
     this.#addressBook = addressBook;
   }
 
-  /** Rises whenever `offsetOf` may answer differently. */
+  /** Increases whenever the result of `offsetOf` may have changed. */
   get changes(): number {
     return this.#changes;
   }
@@ -38,15 +39,16 @@ export class PeerClocks {
     this.onConnected(raftAddress, hostId);
   }
 
-  /** A target may be another name than the address that the peer gives in its handshake. */
+  /** Records the host behind a target, which may differ from the address that the peer reports in its handshake. */
   onConnected(target: Target, hostId: HostId): void {
     this.#hostIds.set(target, hostId);
     this.#changes += 1;
   }
 
   /**
-   * The latest time that most machines of the voters have reached, minus the steady time. Undefined while too few of them
-   * were heard. Witnesses count as voters, so that each quorum of a shard on different machines has a time.
+   * The latest time that a majority of the voters' machines have reached, as an offset from this host's monotonic
+   * clock. Undefined until enough of them have reported. Witnesses count as voters, so that any quorum on different
+   * machines can determine a time.
    */
   offsetOf(replicaId: ReplicaId, { voters, witnesses }: Membership, own: Clock): number | undefined {
     const members = [...voters, ...witnesses].map(([id, target]) => {
@@ -59,7 +61,10 @@ export class PeerClocks {
     return Number.isFinite(fromMs) ? fromMs : undefined;
   }
 
-  /** Its label is unknown, so it is on a machine of its own, unless its address is that of a host that was heard. */
+  /**
+   * The vote of a member that has not reported. Its `machine` label is unknown, so it counts as a separate machine,
+   * unless it has the same host name as a member that has reported.
+   */
   #unheard(target: Target, heard: readonly Clock[]): ClockVote {
     const name = machineOf({ raftAddress: this.#addressBook.resolve(target) ?? target }) || target;
     const neighbour = heard.find(({ raftAddress }) => machineOf({ raftAddress }) === name);

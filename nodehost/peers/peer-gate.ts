@@ -1,11 +1,11 @@
 /**
  * The transport's handler: filters what arrives from other hosts before the engine gets it. PeerRegister decides which
- * peers may speak. Their messages wait until the start of the peer is durable here.
+ * peers are accepted. Their messages wait until the peer's incarnation is durably recorded here.
  *
- * A peer refuses the connection if it has seen a newer start of this directory, or more of its log. Invariant: a single
- * such refusal stops all replicas in this directory permanently. The directory is an outdated copy, or another process
- * uses a copy of it, so no replica in it may vote again. It would be unsafe to ask a quorum, because the others may not
- * know about the newer start.
+ * A peer refuses the connection if it has seen a newer incarnation of this directory, or more of its log. Invariant: a
+ * single such refusal stops all replicas in this directory permanently. The directory is an outdated copy, or another
+ * process uses a copy of it, so no replica in it may vote again. It would be unsafe to ask a quorum, because the others
+ * may not know about the newer incarnation.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
@@ -45,7 +45,7 @@ export interface PeerGateOptions {
 
 export class PeerGate implements TransportHandler {
   readonly #options: PeerGateOptions;
-  /** Messages of peers whose start is not durable yet. */
+  /** Messages of peers whose incarnation is not durably recorded yet. */
   readonly #held = new Map<HostId, { readonly from: Hello; readonly messages: readonly WireMessage[] }[]>();
   readonly #refusedPeers: Counter;
   readonly #moved: MovedHosts;
@@ -76,7 +76,7 @@ export class PeerGate implements TransportHandler {
     this.#options.engine.onHello(hello);
   }
 
-  /** A pulse that arrives before the peer's start is durable is dropped. The next one follows soon. */
+  /** A pulse that arrives before the peer's incarnation is durably recorded is dropped. The next one follows soon. */
   onPulse(from: Hello, pulse: HostPulse): void {
     const { engine, peers } = this.#options;
     if (peers.settled(from) === undefined) engine.onPulse(from, pulse);
@@ -84,7 +84,7 @@ export class PeerGate implements TransportHandler {
 
   onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void {
     const { engine, peers } = this.#options;
-    // The messages are from a start that was replaced by a newer one.
+    // Ignore messages from an incarnation that a newer one has replaced.
     if (!peers.acknowledge(from, durableSequence) || messages.length === 0) return;
     const settled = peers.settled(from);
     if (settled === undefined) engine.onMessages(from, messages);

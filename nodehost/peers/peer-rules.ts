@@ -17,11 +17,11 @@ import {
 
 /** Rules for the versions of peers. */
 export interface PeerRules {
-  /** Feature level that peers must support; others are refused. The handshake also tells it to the peers. */
+  /** Feature level that peers must support; others are refused. The handshake also reports it to the peers. */
   readonly requiredLevel: () => number;
   /** Called for each handshake, before the level is checked. If it throws, the peer is refused. */
   readonly onPeer: (peer: PeerBuild) => void;
-  /** Wall clock at the start of this process, for people; the handshake tells it to the peers. */
+  /** Wall-clock time at which this process started, for display only. The handshake reports it to the peers. */
   readonly startedAtMs?: number | undefined;
 }
 
@@ -54,7 +54,7 @@ export class PeerLevels {
     this.#rules = rules;
   }
 
-  /** What this process says about itself in a handshake. */
+  /** The version and feature levels that this process reports in a handshake. */
   build(): HelloBuild {
     const { startedAtMs } = this.#rules;
     return { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel: this.#rules.requiredLevel(), startedAtMs };
@@ -65,7 +65,7 @@ export class PeerLevels {
     return this.#levels.get(target);
   }
 
-  /** A target may be another name than the address that the peer gives in its handshake. */
+  /** Records the level for a target, which may differ from the address that the peer reports in its handshake. */
   onConnected(target: Target, { build }: HelloWithBuild): void {
     this.#levels.set(target, (build ?? UNTOLD_BUILD).featureLevel);
   }
@@ -81,7 +81,7 @@ export class PeerLevels {
     if (!this.mayTalkTo(hostId)) throw this.refusal(raftAddress, build?.version);
   }
 
-  /** `version` is undefined if the peer names none, like hosts before 0.3. */
+  /** `version` is undefined if the peer reports none, like hosts before 0.3. */
   refusal(peer: Target, version?: string): OpError {
     const required = this.#rules.requiredLevel();
     const runs = version === undefined ? "an older version" : `version ${version}`;
@@ -101,7 +101,7 @@ function guarded(transport: Transport, levels: PeerLevels): Transport {
     start: (handler) => transport.start(guardedHandler(handler, levels)),
     send: (target, message, mayWait) => {
       if (levels.mayTalkTo(target)) transport.send(target, message, mayWait);
-      // Only a new handshake shows that the peer was upgraded.
+      // Drop the message, but keep connecting, because only a new handshake can show that the peer was upgraded.
       else transport.beat(target);
     },
     beat: (target) => transport.beat(target),

@@ -30,7 +30,10 @@ export interface OpenData {
   readonly snapshots: SnapshotStore;
 }
 
-/** Runs a tool and gives disk errors a type. Their outcome is "unknown", because the tool may have done its work. */
+/**
+ * Runs a tool, and converts disk errors to OpErrors. Their outcome is "unknown", because the tool may have done its
+ * work.
+ */
 export async function typed<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();

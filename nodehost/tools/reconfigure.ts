@@ -1,10 +1,11 @@
 /**
  * Installs a new membership in the directories of stopped hosts. The survivor with the most complete log, the source,
- * becomes the only voter (as in shrink.ts) and adds the other members, which it promotes when they have caught up. As
- * voters from the start, empty replicas could elect one of themselves. The other survivors become empty replicas.
+ * becomes the only voter (as in shrink.ts) and adds the other members, which it promotes when they have caught up. If
+ * the empty replicas were voters from the start, they could elect one of themselves. The other survivors become empty
+ * replicas.
  *
  * Invariants: a directory changes by one append, and only while its log ends where its token says. A token is given
- * only for a readable log and snapshot, because other hosts delete their data on the strength of it.
+ * only for a readable log and snapshot, because other hosts delete their data in reliance on it.
  */
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -36,7 +37,7 @@ export interface SurvivorOptions extends DataOptions {
 export interface ReconfigureOptions extends SurvivorOptions {
   /** The results of `describeSurvivor` for all replicas that still have their data. */
   readonly survivors: readonly string[];
-  /** All future voters with their addresses or host ids: survivors under their present ids, others under unused ids. */
+  /** All future voters with their addresses or host ids: survivors under their current ids, others under unused ids. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
   /** Continues although the survivors are not a quorum. Writes that only other members have are lost. Default false. */
   readonly force?: boolean;
@@ -159,7 +160,10 @@ async function isInstalled({ logDb }: OpenData, replica: RecoveredReplica, plan:
   return isSame && membership.lineage === plan.source.lineage + 1;
 }
 
-/** The entries are committed, because the source is the only voter from the first of them on. */
+/**
+ * Builds the entries that install the membership. They are marked committed, because the first one makes the source the
+ * only voter.
+ */
 function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;
   const changes: ConfigChange[] = [];
@@ -178,7 +182,10 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
   return { shardId, replicaId, blocks, hardState: { term, vote: 0, commit: last + blocks.length } };
 }
 
-/** The host deletes the snapshots and the machine directory of the old replica at its next start. */
+/**
+ * Replaces a survivor with an empty replica. The host deletes the old replica's snapshots and machine directory at its
+ * next start.
+ */
 function replacement(old: RecoveredReplica, replicaId: ReplicaId): LogUpdate[] {
   const { shardId } = old;
   const config = JSON.stringify({ ...JSON.parse(old.bootstrap.config), replicaId, isNonVoting: false });

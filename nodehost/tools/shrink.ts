@@ -2,10 +2,10 @@
  * Recovery after a loss of quorum: makes one surviving replica the only voter of its shard, so that it can lead and get
  * new members. For operators, on the data directory of a stopped host; the masters never do this.
  *
- * All entries in the survivor's log count as committed. Behind them a config change is appended that removes all other
+ * All entries in the survivor's log count as committed. After them, a config change is appended that removes all other
  * members and raises the lineage by one; the config change index stays. Members that come back later learn from the
  * survivor that they are superseded, and fence themselves. Members that never reach the survivor may continue among
- * themselves, so the operator must keep them off.
+ * themselves, so the operator must keep them switched off.
  *
  * Writes are lost if they were acknowledged by a quorum without this survivor. So choose the survivor with the highest
  * (last term, last index), which a dry run shows. Entries that were never acknowledged may take effect.

@@ -55,7 +55,7 @@ export function parseToken(token: string, scope: TokenScope): Survivor {
   throw invalid(`survivors has ${JSON.stringify(token)}, expected ${expected}`);
 }
 
-/** `wanted` names survivors by their present ids. */
+/** `wanted` lists the future members, with the survivors under their current ids. */
 export function planMembership(survivors: readonly Survivor[], wanted: ReadonlyMap<ReplicaId, Target>): MembershipPlan {
   const [source, ...others] = [...survivors].sort(
     (a, b) =>

@@ -39,7 +39,7 @@ export interface ConnectionOwner {
   frame(kind: number, frame: Uint8Array, durableSequence: number): void;
   drained(): void;
   closed(ending: Ending): void;
-  /** The socket is closed, for whatever reason. Always the last call. */
+  /** Called when the socket has closed, for whatever reason. Always the last call. */
   gone(): void;
 }
 
@@ -145,13 +145,13 @@ export class Connection implements FrameSink, Closable {
     this.#deadline = this.#core.env.timers.after(this.#core.limits.lingerMs, () => this.#socket.destroy());
   }
 
-  /** Closes at once, without calling `closed`. */
+  /** Closes immediately, without calling `closed`. */
   abandon(): void {
     this.#over();
     this.#socket.destroy();
   }
 
-  /** Closes at once, and calls `closed`. */
+  /** Closes immediately, and calls `closed`. */
   fail(error: OpError): void {
     this.#fail({ error, refusedBy: undefined });
   }
@@ -245,8 +245,8 @@ export class Connection implements FrameSink, Closable {
     this.#state = "open";
     this.#deadline.cancel();
     this.#reader.setMaxBytes(core.limits.frameBytesMax);
-    // Only the message lane can share the join buffer: messages are copied out of their frame at once, whereas snapshot
-    // chunks remain views into it.
+    // Only the message lane can share the join buffer: messages are copied out of their frame immediately, whereas
+    // snapshot chunks remain views into it.
     if (this.#lane === Lane.Messages) this.#reader.joinIn(core.joinBuffer);
     core.counters.connections += 1;
     this.#counted = true;

@@ -21,7 +21,7 @@ export const WIRE_VERSION_MAX = 4;
 const FRAME_VERSION = 1;
 /** A shorter incomplete frame is copied, so that it does not keep a whole socket chunk in memory. */
 const TAIL_COPY_BYTES = 8192;
-/** Size of the reused buffer. A sender ends a frame soon after 1 MiB. */
+/** Size of the reused buffer. A sender starts a new frame once the current one exceeds 1 MiB. */
 const JOIN_BYTES = 2 * 1024 * 1024;
 
 export const FrameKind = {
@@ -39,7 +39,7 @@ export const FrameKind = {
 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 
-/** Writes a header whose length, checksum and sequence are still open. Returns the start of the frame. */
+/** Writes a header with placeholders for the length, checksum and sequence. Returns the offset of the frame. */
 export function beginFrame(w: ByteWriter, kind: FrameKind): number {
   const start = w.length;
   w.u32(0)
@@ -112,7 +112,7 @@ export class FrameReader {
     this.#maxBytes = maxBytes;
   }
 
-  /** From now on a frame is valid only during `onFrame`. */
+  /** Joins split frames in this shared buffer. From now on, a frame's bytes are valid only during `onFrame`. */
   joinIn(buffer: JoinBuffer): void {
     this.#joinBuffer = buffer;
   }

@@ -97,12 +97,13 @@ export function checkCompatible(local: Hello, peer: Hello): void {
 }
 
 /**
- * Throws DL_ERR_VERSION for a peer that is older than the release before. A required level within the window refuses it
- * too, with the shorter way out (nodehost/peers/peer-rules.ts).
+ * Throws DL_ERR_VERSION if the peer's release is outside the compatibility window (PEER_LEVEL_MIN). If this host
+ * requires a level within the window, nodehost/peers/peer-rules.ts refuses such a peer instead, with an error that
+ * names a shorter upgrade path.
  *
- * The window is not announced as the required level, because an older master ends when a peer requires a level that it
- * does not know: one new master would stop all others. And it is checked here rather than around the transport, because an
- * application's own transport may pass no build on.
+ * The window is not announced as the required level, because an older master exits when a peer requires a level that it
+ * does not know: one new master would stop all others. The check is made here, and not in a wrapper around the
+ * transport, because a custom transport may not pass the peer's build on.
  */
 export function checkWindow({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
   if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;

@@ -93,7 +93,7 @@ export class Inbound implements ConnectionOwner {
     }
     const messages = core.decoder.decode(frame, FRAME_HEADER_BYTES);
     core.counters.messagesReceived += messages.length;
-    // Acknowledge an empty frame at once, because the sender uses it to measure the round trip.
+    // Acknowledge an empty frame immediately, because the sender uses it to measure the round trip.
     if (messages.length === 0) this.#acknowledge();
     core.handler.onMessages(this.#peer, messages, durableSequence);
   }

@@ -12,11 +12,11 @@ import { beginFrame, FrameKind, sealParts } from "./frame.js";
 import type { BlockSink, MessageEncoder } from "./message-codec.js";
 import { writePulse } from "./pulse-codec.js";
 
-/** A frame of at least this size takes no further message. */
+/** Once a frame reaches this size, the next message starts a new frame. */
 const FRAME_SOFT_BYTES = 1024 * 1024;
 /** A larger write buffer is released after the flush. */
 const KEEP_BYTES_MAX = 1024 * 1024;
-/** A shorter block costs less to copy than to checksum and write as a part of its own. */
+/** Blocks below this size are copied, which is cheaper than checksumming and writing them as separate parts. */
 const ATTACH_BYTES_MIN = 8192;
 
 /** A block that is not copied into the writer. On the wire it is inserted at the writer's offset `at`. */
@@ -73,7 +73,7 @@ export class MessageBatch implements BlockSink {
     return true;
   }
 
-  /** Adds a pulse behind the messages, in a frame of its own. */
+  /** Adds a pulse after the messages, in a frame of its own. */
   addPulse(pulse: HostPulse): void {
     const w = this.#writer;
     this.#frames.push({ start: beginFrame(w, FrameKind.Pulse), attached: [] });
@@ -103,7 +103,7 @@ export class MessageBatch implements BlockSink {
     return all;
   }
 
-  /** As `takeParts`, in one buffer. */
+  /** Like `takeParts`, but in one buffer. */
   take(durableSequence: number): Uint8Array {
     return Buffer.concat(this.takeParts(durableSequence));
   }

@@ -25,7 +25,7 @@
  *   Quiesce             index                                     wire version 2
  *   LogAhead            lastIndex, lastTerm                       wire version 2
  *   CommitNews          index, entryTerm                          wire version 2
- *   IdentityQuery              nonce                                     wire version 2
+ *   IdentityQuery       nonce                                     wire version 2
  *   RecallResp          nonce; then u8 verdict                    wire version 2
  *   ApplyQuery                                                    wire version 3
  *   ApplyResp           applied, delayMs; flag 1: mayLead         wire version 3
@@ -57,7 +57,10 @@ const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].inc
 
 /** Places blocks into a frame without a copy. */
 export interface BlockSink {
-  /** Returns true if the sink puts these bytes behind what the writer holds. Otherwise the caller writes them. */
+  /**
+   * Returns true if the sink will send these bytes after the writer's current content. Otherwise the caller writes
+   * them.
+   */
   attach(bytes: Uint8Array): boolean;
 }
 
@@ -167,7 +170,9 @@ export class MessageEncoder {
     }
   }
 
-  /** Sets the integers 5 to 7 of the row. Returns 0, as flags of the message. */
+  /**
+   * Sets the type-specific integers 5 to 7 of the row. Returns 0, so that callers can combine the result with flags.
+   */
   #extra(a: number, b: number, c: number): number {
     const row = this.#row;
     row[5] = a;

@@ -108,7 +108,7 @@ export class Peer implements ConnectionOwner {
     return this.#beatDue;
   }
 
-  /** See Transport.roundTripMs. The receiver acknowledges an empty frame at once, and others after a delay. */
+  /** See Transport.roundTripMs. The receiver acknowledges an empty frame immediately, and others after a delay. */
   measure(): TimeMs | undefined {
     const connection = this.#connection;
     if (connection?.open !== true) return undefined;

@@ -68,7 +68,9 @@ export interface TransportHandler {
    * sequence at the time it sent the frame.
    */
   onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void;
-  /** The sender's state of quiescent shards. Delivered after the messages sent before it on this connection. */
+  /**
+   * Reports the sender's view of its quiescent shards. Delivered after the messages sent before it on this connection.
+   */
   onPulse(from: Hello, pulse: HostPulse): void;
   /** Decides whether to accept this peer. Throw an OpError to refuse it; its code is sent to the peer. */
   onHello(hello: Hello): void;
@@ -113,7 +115,8 @@ export interface Transport {
   start(handler: TransportHandler): Promise<{ readonly raftAddress: string }>;
   /**
    * Buffers a message. Never blocks or throws; drops it if the peer is unreachable or its buffer is full. With
-   * `mayWait` it can miss the next flush: it leaves with the next message to this peer, or within a few milliseconds.
+   * `mayWait`, it may skip the next flush, and is sent with the next message to this peer, or within a few
+   * milliseconds.
    */
   send(target: Target, message: WireMessage, mayWait?: boolean): void;
   /**
@@ -122,7 +125,7 @@ export interface Transport {
    */
   beat(target: Target): void;
   /**
-   * Buffers a pulse behind the messages. If there is no connection, the pulse is dropped, and a connection is opened.
+   * Buffers a pulse after the messages. If there is no connection, the pulse is dropped, and a connection is opened.
    */
   pulse(target: Target, pulse: HostPulse): void;
   /** Id of the host that answers at `target`, while a connection to it is open. */
@@ -151,6 +154,6 @@ export interface Transport {
   ): Promise<void>;
   /** Counters since the transport was created. */
   stats(): TransportStats;
-  /** Closes all sockets at once. Nothing is delivered afterwards. Idempotent. */
+  /** Closes all sockets immediately. Nothing is delivered afterwards. Idempotent. */
   close(): Promise<void>;
 }

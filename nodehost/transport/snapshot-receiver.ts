@@ -29,7 +29,7 @@ export interface StreamLink {
   resume(): void;
   /** Sends the last bytes, and closes when the peer has had time to read them. */
   finish(bytes: Uint8Array): void;
-  /** Closes at once. The caller gets no further events. */
+  /** Closes immediately. The caller gets no further events. */
   abandon(): void;
 }
 

@@ -22,7 +22,9 @@ import { SnapshotSender } from "./snapshot-sender.js";
 import { TlsAcceptor } from "./tls-acceptor.js";
 import type { TransportTls } from "./tls-link.js";
 
-/** Longest wait of a message for another one to the same peer. */
+/**
+ * How long a message with `mayWait` is held back, so that it can share a write with the next message to the same peer.
+ */
 export const HOLD_MS = 5;
 
 export interface TcpTransportOptions {
@@ -125,7 +127,7 @@ export class TcpTransport implements Transport, InboundHost {
     if (this.#held.push(peer) === 1) this.core.env.timers.after(HOLD_MS, () => this.#flushHeld());
   }
 
-  /** Most of these peers have had a flush meanwhile, and have nothing to send. */
+  /** Flushes the held messages. Most of these peers have been flushed meanwhile, and have nothing left to send. */
   #flushHeld(): void {
     for (const peer of this.#held.splice(0)) {
       peer.held = false;
@@ -269,7 +271,7 @@ function listen(server: Server, address: HostPort, onLaterError: (error: Error) 
       reject(new OpError(code, `${formatAddress(address)} (${error.code ?? error.message})`, { cause: error }));
     });
     server.listen({ host: address.host, port: address.port }, () => {
-      // Errors while accepting, such as a lack of file descriptors, must not end the process.
+      // Errors while accepting, such as a lack of file descriptors, must not crash the process.
       server.on("error", onLaterError);
       const bound = server.address();
       resolve(bound !== null && typeof bound === "object" ? bound.port : address.port);

@@ -16,7 +16,7 @@ export interface TransportTls {
 
 /**
  * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. With the minor version that follows, they
- * read as a frame length above HANDSHAKE_BYTES_MAX, so a host without TLS refuses them at once.
+ * read as a frame length above HANDSHAKE_BYTES_MAX, so a host without TLS refuses them immediately.
  */
 export const TLS_HANDSHAKE = 0x16;
 const TLS_MAJOR = 0x03;
