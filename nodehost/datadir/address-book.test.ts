@@ -31,7 +31,7 @@ test("an address resolves to itself, a host id to its last known address, or to 
   assert.equal(addressBook.resolve(A), "one:1");
 });
 
-test("a later start changes the address of a host, an earlier one does not", async () => {
+test("a later incarnation changes the address of a host, and an earlier one does not", async () => {
   const addressBook = await opened(await disk());
   addressBook.learn(A, "one:1", 5);
   addressBook.learn(A, "two:2", 4);

@@ -11,7 +11,7 @@ import { FullestDisk } from "../agent/fullest-disk.js";
 import { isOpError } from "../index.js";
 
 for (const part of ["", "wal"]) {
-  test(`a host ends when ${part === "" ? "its directory" : "the directory of its log"} is removed`, async (t) => {
+  test(`a host stops when ${part === "" ? "its directory" : "the directory of its log"} is removed`, async (t) => {
     const fatal: unknown[] = [];
     const cluster = await Hosts.open(t, 1, { onFatal: (error) => fatal.push(error) });
     await cluster.startKv(1);

@@ -14,7 +14,7 @@ const MIB = 1024 * 1024;
 class Host {
   readonly disk = new SimDisk();
   readonly clock = new ManualEnv();
-  /** Free space that the disk reports beyond what it gives, as under a quota. */
+  /** Free space that the disk reports but that cannot be written, as under a quota. */
   hiddenBytes = 0;
   isLogFull = false;
   state: ReserveState | undefined;
@@ -31,7 +31,7 @@ class Host {
     this.disk.capacityBytes = this.disk.usedBytes + freeMib * MIB;
   }
 
-  /** Resolves to the state and the MiB of the file. */
+  /** Resolves to the state and the size of the reserve file in MiB. */
   async look(freeMib?: number): Promise<[ReserveState | undefined, number]> {
     await this.disk.makeDirectory("/data");
     if (freeMib !== undefined) this.leave(freeMib);
@@ -58,7 +58,7 @@ class Host {
   }
 }
 
-test("the reserve is in use from its first byte, also after a restart, until there is clearly room again", async () => {
+test("the reserve counts as in use from its first byte, even after a restart, until a margin is free again", async () => {
   const host = new Host();
   assert.deepEqual(await host.look(40), ["whole", 2]);
   assert.deepEqual(await host.look(4), ["whole", 2]);
@@ -70,7 +70,7 @@ test("the reserve is in use from its first byte, also after a restart, until the
   assert.deepEqual(await host.look(8), ["whole", 2]);
 });
 
-test("a program that takes all free space again and again never gets the room for the next start", async () => {
+test("a program that keeps taking all free space never gets the space reserved for the next start", async () => {
   const host = new Host();
   await host.look(40);
   for (const mib of [1, 0.5, 0.5]) assert.deepEqual(await host.look(0), ["low", mib]);
@@ -84,7 +84,7 @@ test("a program that takes all free space again and again never gets the room fo
   assert.deepEqual(await host.look(20), ["whole", 2]);
 });
 
-test("under a quota the log tells that the disk is full, and only a write proves that it has room", async () => {
+test("under a quota, the log reports the full disk, and only a successful write proves free space", async () => {
   const host = new Host();
   host.hiddenBytes = 40 * MIB;
   await host.look(10);

@@ -28,7 +28,7 @@ async function disk(): Promise<SimDisk> {
   return files;
 }
 
-test("a directory is locked by one process at a time, which is named (P50)", async () => {
+test("only one process can lock a directory, and the error names that process (P50)", async () => {
   const dir = await tempDir();
   const lock = await lockDirectory(dir);
   await assert.rejects(lockDirectory(dir), (error) => code("DL_ERR_DIRECTORY_LOCKED")(error));
@@ -88,7 +88,7 @@ test("the identity is created once and kept; each start increases the counter an
   assert.notEqual(second.incarnation.nonce, first.incarnation.nonce);
 });
 
-test("a start is counted durably before it is used, also with a power loss at any point", async () => {
+test("the incarnation is durable before it is used, even with a power loss at any point", async () => {
   let counted = 0;
   for (let stopAt = 1; stopAt < 40; stopAt++) {
     const files = await disk();

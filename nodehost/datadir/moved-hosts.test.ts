@@ -24,7 +24,7 @@ function hello(nonce: string, raftAddress = "new:1"): Hello {
   };
 }
 
-/** `answers` is the start that answers at the earlier address. */
+/** `answers` is the incarnation that answers at the earlier address. */
 function examined(answers: { nonce: string | undefined }, known = true) {
   let nowMs = 0;
   let calls = 0;
@@ -49,7 +49,7 @@ function examined(answers: { nonce: string | undefined }, known = true) {
   return { at, calls: () => calls };
 }
 
-test("while the earlier start answers, the newcomer is ignored, and then refused permanently", () => {
+test("while the earlier incarnation answers, the new process must wait, and is then refused as a clone", () => {
   const { at, calls } = examined({ nonce: "first" });
   assert.deepEqual(
     [at(0), at(3_000), at(5_900), at(6_000)],
@@ -66,7 +66,7 @@ test("if nobody answers at the earlier address for three seconds, the host has m
   assert.deepEqual([at(1_000), at(3_000)], ["DL_ERR_SYSTEM_BUSY", "heard"]);
 });
 
-test("accepted at once: another name of the same process, another host at the old address, the same address", () => {
+test("an alias of the same process, another host at the old address, or an unchanged address is accepted immediately", () => {
   assert.equal(examined({ nonce: "second" }).at(0), "heard");
   assert.equal(examined({ nonce: "somebody" }).at(0), "heard");
   assert.equal(examined({ nonce: "first" }).at(0, hello("second", EARLIER.raftAddress)), "heard");

@@ -91,7 +91,7 @@ test("a second process with this host's identity is refused, this process is not
   assert.ok(register.startedAfter({ ...twin, incarnation: { counter: 4, nonce: "cc" } }));
 });
 
-test("one start may connect repeatedly; a later one replaces it; an earlier one is stale", async (t) => {
+test("an incarnation may connect repeatedly; a later one replaces it; an earlier one is stale", async (t) => {
   const register = await new Machine(t).open();
   assert.equal(refused(register, hello({ counter: 3 })), "");
   assert.equal(refused(register, hello({ counter: 3 })), "");
@@ -100,7 +100,7 @@ test("one start may connect repeatedly; a later one replaces it; an earlier one 
   assert.equal(refused(register, hello({ counter: 3, nonce: "other" })), "DL_ERR_DATA_STALE");
 });
 
-test("an older start that still sends messages after a newer one was seen is a copy, and is ignored", async (t) => {
+test("an older incarnation that still sends messages after a newer one was seen is a copy, and is ignored", async (t) => {
   const register = await new Machine(t).open();
   const older = hello({ counter: 3 });
   register.check(older);
@@ -119,7 +119,7 @@ test("two processes with the same start counter are clones, whichever came first
   assert.equal(refused(register, hello({ counter: 3, nonce: "x" })), "");
 });
 
-test("a later start with less than the acknowledged data runs on an older copy of the directory", async (t) => {
+test("a later incarnation that lacks acknowledged data is recognized as an outdated copy", async (t) => {
   const register = await new Machine(t).open();
   const first = hello({ counter: 1, recoveredWalSequence: 10 });
   register.check(first);
@@ -142,7 +142,7 @@ test("a new data set replaces the old one, which may return if it is not stale",
   assert.equal(refused(register, stolen), "DL_ERR_HOST_MISMATCH");
 });
 
-test("starts are remembered across a restart of this host as soon as they count (P49)", async (t) => {
+test("incarnations are remembered across a restart of this host once their messages are used (P49)", async (t) => {
   const machine = new Machine(t);
   const register = await machine.open();
   const peer = hello({ counter: 3, recoveredWalSequence: 20 });
@@ -170,7 +170,7 @@ test("the acknowledged sequence is remembered too, at the latest when this host 
   assert.equal(refused(again, hello({ counter: 4, recoveredWalSequence: 500 })), "");
 });
 
-test("a start whose write failed counts as soon as a later write succeeds", async (t) => {
+test("an incarnation whose write failed is accepted as soon as a later write succeeds", async (t) => {
   const machine = new Machine(t);
   const register = await machine.open();
   machine.files.fault = ({ kind }) => (kind === "write" || kind === "open" ? "EIO" : undefined);

@@ -35,7 +35,7 @@ for (const kind of ["ext4", "tmpfs"] as const) {
   });
 }
 
-test("a disk that stays full gets few of the commits, and new room is used at once", {
+test("few commits are attempted while a disk stays full, and freed space is used immediately", {
   skip: noSmallDisk,
 }, async (t) => {
   const disk = await SmallDisk.mount(t, "tmpfs", 30);

@@ -45,7 +45,7 @@ function changePages(directory: string, kind: number, change: (page: Buffer) => 
   closeSync(descriptor);
 }
 
-test("a table that grows during its check is sound", async (t) => {
+test("a table that grows during its check passes it", async (t) => {
   const { table, put } = await filled(t);
   await put(300, 200, "w".repeat(50_000));
   let isDone = false;
@@ -56,7 +56,7 @@ test("a table that grows during its check is sound", async (t) => {
   await checked;
 });
 
-test("consecutive checks share one child, which sees the present content of each file", async (t) => {
+test("consecutive checks share one child, which sees the current content of each file", async (t) => {
   const host = {};
   const [one, other] = [await filled(t, host), await filled(t, host)];
   await one.table.check(NEVER);
@@ -71,7 +71,7 @@ test("consecutive checks share one child, which sees the present content of each
   await other.table.check(NEVER);
 });
 
-test("pages that crash their reader are damage, and cost only the child", async (t) => {
+test("pages that crash their reader count as damage, and crash only the child", async (t) => {
   const { directory, table } = await filled(t);
   changePages(directory, LEAF, (page) => page.fill(0xfe, 24));
   await assert.rejects(table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT" });
@@ -94,7 +94,7 @@ test("a record that has vanished is damage", async (t) => {
   view.close();
 });
 
-test("a reader lets its transaction go when commits pile up, and then compares no totals", async (t) => {
+test("a reader renews its transaction when commits pile up, and then does not compare totals", async (t) => {
   const db = await openLmdb<Buffer, Buffer>(await tempDir(), { keyEncoding: "binary" });
   t.after(() => db.close());
   for (let n = 1; n <= 3; n++) db.putSync(Buffer.of(n), Buffer.alloc(5_000_000, n));
@@ -113,7 +113,7 @@ test("a reader lets its transaction go when commits pile up, and then compares n
   assert.deepEqual(read(9), [1, 2, 9]);
 });
 
-test("closing ends a check, and a child that is killed from outside has found nothing", async () => {
+test("closing cancels a check, and a child that is killed from outside does not count as damage", async () => {
   const directory = await tempDir();
   const lmdb = await openCheckedLmdb(directory, async (opened) => opened);
   const check = (name: string, code: string): Promise<void> => {

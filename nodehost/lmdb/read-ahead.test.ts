@@ -52,7 +52,7 @@ for (const [name, sizeOf] of [
   });
 }
 
-test("a scan goes on whatever the file holds", async () => {
+test("a scan completes regardless of the file's content", async () => {
   const file = await fileOf(40, (n) => (n % 8 === 0 ? 5_000 : 100));
   const sound = readFileSync(file);
   const scan = (path: string) => withReadAhead(path, async (pass) => await pass(Number.MAX_SAFE_INTEGER));

@@ -32,7 +32,7 @@ async function thinned(keptOneIn: number, scale = 1): Promise<{ directory: strin
   return { directory, content };
 }
 
-test("a file that is mostly free shrinks, keeps its records and takes new ones; a full one stays", async () => {
+test("a mostly free file shrinks, keeps its records and accepts new ones; a full file is left unchanged", async () => {
   const { directory, content } = await thinned(10);
   const before = sizeOf(directory);
   const lmdb = await opened(directory);

@@ -1,4 +1,7 @@
-/** Which start checks its file first, and which one later. A copy of an open directory stands for a crash. */
+/**
+ * When a start checks its file before opening it, and when in the background. Copying an open directory simulates a
+ * crash.
+ */
 import assert from "node:assert/strict";
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -33,7 +36,7 @@ async function opened(t: TestContext, directory: string): Promise<PairTable> {
   return table;
 }
 
-test("a second crash is suspect before the check has passed, and during the first commit", async (t) => {
+test("a second crash makes the file suspect if it happens before the check has passed, or during the first commit", async (t) => {
   const directory = await crashed();
   const table = await opened(t, directory);
   const state = () => [table.isUnchecked, new UseMark(directory).found];
@@ -48,7 +51,7 @@ test("a second crash is suspect before the check has passed, and during the firs
   }
 });
 
-test("neither a commit nor a stop takes the place of the check", async (t) => {
+test("a check stays due after a commit and after a clean stop", async (t) => {
   const directory = await crashed();
   const table = await PairTable.open(directory, LATER);
   await commit(table, "key");
@@ -57,7 +60,7 @@ test("neither a commit nor a stop takes the place of the check", async (t) => {
   assert.ok((await opened(t, directory)).isUnchecked);
 });
 
-test("a vanished record is found under writes, and first if the file is suspect or nobody checks later", async () => {
+test("a missing record is found under writes, or before opening if the file is suspect or has no later check", async () => {
   const directory = await crashed(Array(8).fill("x".repeat(1_000_000)));
   const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
   await db.remove(keyOf("3"));

@@ -1,4 +1,7 @@
-/** What the walk calls damage, and what not. nodehost/objects/state/disk-machine.integration.test.ts damages the pages of a real table. */
+/**
+ * Which failures the walk counts as damage. nodehost/objects/state/disk-machine.integration.test.ts damages the pages
+ * of a real table.
+ */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { readdir, readFile, truncate, writeFile } from "node:fs/promises";
@@ -76,7 +79,7 @@ for (const hasTmp of [true, false]) {
   });
 }
 
-test("damaged free pages are found in a file that is too large for a copy, and a sound one stays as it is", async () => {
+test("damaged free pages are found in a file that is too large to copy, and a healthy file is left unchanged", async () => {
   const directory = await environment();
   const file = join(directory, "data.mdb");
   const before = await readFile(file);
@@ -94,7 +97,7 @@ test("the child does not run the preloads of the application", async (t) => {
   await walkLmdb(directory);
 });
 
-test("a child that cannot begin without the preloads gets them, and ends in spite of their timers", async (t) => {
+test("a child that cannot start without the preloads gets them, and exits despite their timers", async (t) => {
   const directory = await environment();
   await preload(t, "setInterval(() => {}, 1000); console.log('an agent');");
   await replaceNode(t, '[ -n "$NODE_OPTIONS" ] && exec "$node" "$@"');
@@ -112,7 +115,7 @@ const NO_FINDINGS = {
   "is refused by the system": 'exec "$node" "$1" "$2/gone" "$3"',
 };
 for (const [what, script] of Object.entries(NO_FINDINGS)) {
-  test(`a child that ${what} has found nothing`, async (t) => {
+  test(`a child that ${what} does not count as damage`, async (t) => {
     const directory = await environment();
     await replaceNode(t, script);
     await assert.rejects(walkLmdb(directory), { code: "DL_ERR_STORAGE_FAILED", message: /could not be checked/ });

@@ -65,7 +65,7 @@ test("without relocation the same run fills one segment after another", async ()
   await db.close();
 });
 
-test("a paced relocation continues with time, and ends with the log", async () => {
+test("a rate-limited relocation progresses over time, and stops when the log closes", async () => {
   const host = new Host();
   const db = await host.open({ relocation: { above: 2, bytesPerSecond: 10_000, delayMs: 0 } });
   await quietAndBusy(db, 60);
@@ -200,7 +200,7 @@ test("a segment full of live blocks is skipped while others free space, and move
   await db.close();
 });
 
-test("the small rest of a segment is not moved while it shrinks, and is moved when it stops shrinking", async () => {
+test("the last few blocks of a segment are moved only after it has stopped shrinking", async () => {
   const host = new Host();
   const delayMs = 1_000;
   const db = await host.open({ relocation: { above: 3, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs } });

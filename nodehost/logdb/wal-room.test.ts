@@ -161,7 +161,7 @@ for (const [what, before] of [
   ["is begun for it", 0],
   ["was begun ahead", 5],
 ] as const) {
-  test(`an append that does not fit waits few rounds of the event loop for a segment that ${what}`, async () => {
+  test(`an append that does not fit waits few event loop iterations for a segment that ${what}`, async () => {
     const host = new Host();
     const db = await host.open({ segmentSizes: { firstBytes: 16 * MIB, maxBytes: 32 * MIB } });
     await db.append([create(A), create(B), create(C)]);
@@ -179,7 +179,7 @@ for (const [what, before] of [
   });
 }
 
-test("the zeros of a new segment are written in parallel: each wait costs a round of the event loop", async () => {
+test("the zeros of a new segment are written in parallel, because each wait costs an event loop iteration", async () => {
   const host = new Host();
   const { disk } = host;
   const open = disk.open.bind(disk);

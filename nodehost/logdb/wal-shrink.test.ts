@@ -43,7 +43,7 @@ test("a log whose entries are compacted shrinks to one short segment, and stays 
   assert.equal((await host.open(LONG)).state(A)?.last, LAST + 20);
 });
 
-test("without room for the short segment the log goes on in the long one", async () => {
+test("without space for the short segment, the log continues in the long one", async () => {
   const { host, db } = await longLog();
   host.disk.capacityBytes = host.disk.usedBytes;
   await assert.rejects(db.shrink(SHORT_BYTES), { code: "DL_ERR_DISK_FULL" });

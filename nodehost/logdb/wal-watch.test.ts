@@ -14,7 +14,7 @@ function watched() {
   return { clock, overdue, watch: new Watch(clock.env, DEADLINE_MS, (what) => overdue.push(what)) };
 }
 
-test("a process that stalled for longer than the deadline does not give up its writes", () => {
+test("a process that stalled for longer than the deadline does not fail its writes", () => {
   for (const beforeMs of [0, 500, 5_000]) {
     const { clock, overdue, watch } = watched();
     const ticket = watch.begin("a write");
@@ -29,7 +29,7 @@ test("a process that stalled for longer than the deadline does not give up its w
   }
 });
 
-test("a process that stalls between the timer of a check and the check itself does not give up its writes", () => {
+test("a process that stalls between the timer of a check and the check itself does not fail its writes", () => {
   const { clock, overdue, watch } = watched();
   watch.begin("a write");
   clock.stall(DEADLINE_MS / 10);
@@ -39,7 +39,7 @@ test("a process that stalls between the timer of a check and the check itself do
   assert.deepEqual(overdue, []);
 });
 
-test("a hanging write is given up, also in a process that stalls repeatedly", () => {
+test("a hanging write times out, even in a process that stalls repeatedly", () => {
   const steady = watched();
   steady.watch.begin("a write");
   steady.clock.advance(DEADLINE_MS - 1);
@@ -55,7 +55,7 @@ test("a hanging write is given up, also in a process that stalls repeatedly", ()
   assert.deepEqual(starved.overdue, ["a write"]);
 });
 
-test("rounding never makes the watch wait for no time, and a hanging write is given up", () => {
+test("rounding never arms a timer of 0 ms, and a hanging write times out", () => {
   for (let deadlineMs = 2_100; deadlineMs < 2_110; deadlineMs++) {
     for (let earlier = 0; earlier < 40; earlier++) {
       const clock = new ManualEnv();

@@ -18,7 +18,7 @@ function bench(hostId: string) {
   return { state, contacts, learn };
 }
 
-test("each host calls the next three, so that three hosts call it", () => {
+test("each host connects to the next three, so that three hosts connect to it", () => {
   const all = Array.from({ length: 9 }, (_, i) => `h${i}`);
   const calls = new Map<string, number>();
   for (const hostId of all) {
@@ -36,7 +36,7 @@ test("each host calls the next three, so that three hosts call it", () => {
   );
 });
 
-test("reports how long a host has not answered, and why; a removed one is left alone", () => {
+test("reports how long a host has not answered, and why; a removed host is no longer contacted", () => {
   const { state, contacts, learn } = bench("a");
   assert.deepEqual(contacts.look(), []);
   learn(["a", "b", "c"]);

@@ -9,7 +9,7 @@ function measured(p50Ms: number, p99Ms: number): DiskMeasurement {
   return { writeBytes: 8192, writes: 100, p50Ms, p99Ms, maxMs: p99Ms, writesPerSecond: 1, bytesPerSecond: 1 };
 }
 
-test("the verdict follows the slowest writes, and rejects impossible measurements", () => {
+test("the verdict depends on the slowest writes, and flags implausible measurements", () => {
   const verdict = (p50Ms: number, p99Ms: number) => judge([measured(0.3, 1), measured(p50Ms, p99Ms)]).verdict;
   assert.equal(verdict(0.5, 2), "good");
   assert.equal(verdict(4, 20), "usable");

@@ -89,7 +89,7 @@ test("a connection without a hello is closed after the timeout", async () => {
   });
 });
 
-test("a restarted peer replaces the connection of its earlier start", async () => {
+test("a restarted peer replaces the connection of its earlier incarnation", async () => {
   await withCluster(createRealEnv(), async (c) => {
     const b = await c.host({ host: 2 });
     const peer = { ...b.hello, hostId: "00000000-0000-4000-8000-000000000001", raftAddress: "127.0.0.1:1" };
@@ -330,7 +330,7 @@ test("an advertised address replaces the bound one; 0.0.0.0 is not an address fo
   await wild.close();
 });
 
-test("a message that may wait leaves with the next one, after a few milliseconds, or at the close", async () => {
+test("a message that may wait is sent with the next one, after a few milliseconds, or at close", async () => {
   const clock = new HandClock();
   await withCluster(clock.env, async (c) => {
     const [a, b] = [await c.host({ host: 1 }), await c.host({ host: 2 })];
