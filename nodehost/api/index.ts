@@ -9,7 +9,7 @@ export {
   writeExport,
 } from "../datadir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
-export { demandUsable } from "../datadir/peer-register.js";
+export { throwIfDirectoryRefused } from "../datadir/peer-register.js";
 export {
   type ImportedReplica,
   type ImportReport,

@@ -9,7 +9,7 @@ import type { Files } from "../../shared/files/port.js";
 import { dataPaths } from "./data-paths.js";
 import { IDENTITY } from "./host-dir.js";
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 
 export interface WatchedDirectory {
   readonly dataDir: string;
@@ -23,7 +23,7 @@ export class DirectoryWatch {
   readonly #paths: readonly string[];
   readonly #onGone: (error: OpError) => void;
   readonly #timer: TimerHandle;
-  #looking = false;
+  #polling = false;
 
   constructor(
     env: Pick<Env, "timers">,
@@ -35,8 +35,8 @@ export class DirectoryWatch {
     this.#paths = [path.join(directory.dataDir, IDENTITY), ...(directory.hasOwnLog ? [] : [logDb, wal])];
     this.#files = files;
     this.#onGone = onGone;
-    this.#timer = env.timers.every(LOOK_MS, () => {
-      if (!this.#looking) void this.#look();
+    this.#timer = env.timers.every(POLL_MS, () => {
+      if (!this.#polling) void this.#poll();
     });
   }
 
@@ -44,8 +44,8 @@ export class DirectoryWatch {
     this.#timer.cancel();
   }
 
-  async #look(): Promise<void> {
-    this.#looking = true;
+  async #poll(): Promise<void> {
+    this.#polling = true;
     for (const file of this.#paths) {
       // An I/O error does not mean that the file was removed. The log handles failures of the disk.
       if (await this.#files.exists(file).catch(() => true)) continue;
@@ -54,6 +54,6 @@ export class DirectoryWatch {
       this.#onGone(new OpError("DL_ERR_DATA_LOST", `${file} was removed while this host ran; ${todo}`));
       return;
     }
-    this.#looking = false;
+    this.#polling = false;
   }
 }

@@ -32,10 +32,10 @@ class Host {
   }
 
   /** Resolves to the state and the size of the reserve file in MiB. */
-  async look(freeMib?: number): Promise<[ReserveState | undefined, number]> {
+  async poll(freeMib?: number): Promise<[ReserveState | undefined, number]> {
     await this.disk.makeDirectory("/data");
     if (freeMib !== undefined) this.leave(freeMib);
-    await this.reserve.look();
+    await this.reserve.poll();
     const file = await this.disk.open("/data/reserve", { readOnly: true });
     return [this.state, (await file.size().finally(() => file.close())) / MIB];
   }
@@ -60,42 +60,42 @@ class Host {
 
 test("the reserve counts as in use from its first byte, even after a restart, until a margin is free again", async () => {
   const host = new Host();
-  assert.deepEqual(await host.look(40), ["whole", 2]);
-  assert.deepEqual(await host.look(4), ["whole", 2]);
-  assert.deepEqual(await host.look(3.9), ["inUse", 2]);
-  assert.deepEqual(await host.look(1.9), ["low", 2]);
-  assert.deepEqual(await host.look(7.9), ["inUse", 2]);
+  assert.deepEqual(await host.poll(40), ["whole", 2]);
+  assert.deepEqual(await host.poll(4), ["whole", 2]);
+  assert.deepEqual(await host.poll(3.9), ["inUse", 2]);
+  assert.deepEqual(await host.poll(1.9), ["low", 2]);
+  assert.deepEqual(await host.poll(7.9), ["inUse", 2]);
   await host.restart();
-  assert.deepEqual(await host.look(7.9), ["inUse", 2]);
-  assert.deepEqual(await host.look(8), ["whole", 2]);
+  assert.deepEqual(await host.poll(7.9), ["inUse", 2]);
+  assert.deepEqual(await host.poll(8), ["whole", 2]);
 });
 
 test("a program that keeps taking all free space never gets the space reserved for the next start", async () => {
   const host = new Host();
-  await host.look(40);
-  for (const mib of [1, 0.5, 0.5]) assert.deepEqual(await host.look(0), ["low", mib]);
+  await host.poll(40);
+  for (const mib of [1, 0.5, 0.5]) assert.deepEqual(await host.poll(0), ["low", mib]);
   for (let starts = 0; starts < 5; starts++) {
     host.leave(0);
     await host.restart();
-    assert.equal((await host.look())[0], "low");
+    assert.equal((await host.poll())[0], "low");
     await host.reserve.close();
   }
   await host.restart();
-  assert.deepEqual(await host.look(20), ["whole", 2]);
+  assert.deepEqual(await host.poll(20), ["whole", 2]);
 });
 
 test("under a quota, the log reports the full disk, and only a successful write proves free space", async () => {
   const host = new Host();
   host.hiddenBytes = 40 * MIB;
-  await host.look(10);
+  await host.poll(10);
   host.isLogFull = true;
-  assert.deepEqual(await host.look(0), ["inUse", 1]);
+  assert.deepEqual(await host.poll(0), ["inUse", 1]);
   host.isLogFull = false;
-  assert.deepEqual(await host.look(), ["inUse", 1]);
+  assert.deepEqual(await host.poll(), ["inUse", 1]);
   host.leave(0);
   await host.restart();
-  assert.equal((await host.look())[0], "inUse");
+  assert.equal((await host.poll())[0], "inUse");
   host.leave(10);
   host.clock.advance(5_000);
-  assert.deepEqual(await host.look(), ["whole", 2]);
+  assert.deepEqual(await host.poll(), ["whole", 2]);
 });

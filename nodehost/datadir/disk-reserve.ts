@@ -32,7 +32,7 @@ const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
 /** An assumed write rate. The disk is polled again before writes at this rate could reach the reserve. */
 const FILL_BYTES_PER_MS = 250_000;
-const LOOK_MS = { min: 25, max: 1_000, onReserve: 250 };
+const POLL_MS = { min: 25, max: 1_000, onReserve: 250 };
 /** How long to wait after writing the file has failed despite apparent free space, as happens under a quota. */
 const RETRY_MS = 5_000;
 
@@ -69,7 +69,7 @@ export class DiskReserve {
   #isInUse: boolean | undefined;
   #retryAtMs = 0;
   #hasWarned = false;
-  #looking: Promise<void> | undefined;
+  #polling: Promise<void> | undefined;
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
@@ -80,22 +80,22 @@ export class DiskReserve {
   }
 
   /** Polls the disk now, and schedules the next poll. Never rejects. */
-  look(): Promise<void> {
+  poll(): Promise<void> {
     this.#timer?.cancel();
-    this.#looking ??= this.#adjust()
+    this.#polling ??= this.#adjust()
       .catch((error: unknown) => this.#failed(error))
       .then((pauseMs) => {
-        this.#looking = undefined;
-        if (!this.#isClosed) this.#timer = this.#parts.env.timers.after(pauseMs, () => void this.look());
+        this.#polling = undefined;
+        if (!this.#isClosed) this.#timer = this.#parts.env.timers.after(pauseMs, () => void this.poll());
       });
-    return this.#looking;
+    return this.#polling;
   }
 
   /** Stops polling, and tries to restore the piece of the file that the next start needs. Never rejects. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    await this.#looking;
+    await this.#polling;
     if (this.#isInUse === true) await this.#grow(START_BYTES).catch(() => {});
   }
 
@@ -104,7 +104,7 @@ export class DiskReserve {
     const { files, place, isLogFull, onState } = this.#parts;
     const { freeBytes = 0, sizeBytes = 0 } = (await files.space?.(place.dataDir)) ?? {};
     // Some file systems do not report their size.
-    if (sizeBytes === 0) return LOOK_MS.max;
+    if (sizeBytes === 0) return POLL_MS.max;
     if (this.#isInUse === undefined) await this.#measure();
     const keptFree = keptFreeBytes(sizeBytes);
     const wholeFile = reservePart(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
@@ -114,13 +114,13 @@ export class DiskReserve {
     const hasRoom = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
     const margin = this.#isInUse === true ? RESUME_BYTES : 0;
     this.#isInUse = !hasRoom || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
-    if (this.#isInUse) await this.#ration(freeBytes);
+    if (this.#isInUse) await this.#releaseHalf(freeBytes);
     this.#gauge.set(Math.min(usable, keptFree + wholeFile));
     const reserve: ReserveState = !this.#isInUse ? "whole" : freeBytes >= keptFree / 2 ? "inUse" : "low";
     const logRoomBytes = place.walDir === undefined ? roomBytes : await files.freeBytes(place.walDir);
     onState({ reserve, roomBytes: Math.max(0, roomBytes), logRoomBytes: Math.max(0, logRoomBytes) });
-    if (this.#isInUse) return LOOK_MS.onReserve;
-    return Math.max(LOOK_MS.min, Math.min(LOOK_MS.max, Math.min(roomBytes, logRoomBytes) / FILL_BYTES_PER_MS));
+    if (this.#isInUse) return POLL_MS.onReserve;
+    return Math.max(POLL_MS.min, Math.min(POLL_MS.max, Math.min(roomBytes, logRoomBytes) / FILL_BYTES_PER_MS));
   }
 
   /**
@@ -138,7 +138,7 @@ export class DiskReserve {
   }
 
   /** Releases only half of the file at a time, because another program may immediately take whatever becomes free. */
-  async #ration(freeBytes: number): Promise<void> {
+  async #releaseHalf(freeBytes: number): Promise<void> {
     const bytes = this.#fileBytes;
     if (bytes < START_BYTES) await this.#grow(Math.min(START_BYTES, Math.floor((bytes + freeBytes) / 2)));
     else if (freeBytes < STARVED_BYTES || this.#parts.isLogFull())
@@ -187,6 +187,6 @@ export class DiskReserve {
   #failed(error: unknown): number {
     if (!this.#hasWarned) this.#parts.env.logger.warn({ error: errorText(error) }, "the disk's reserve cannot be kept");
     this.#hasWarned = true;
-    return LOOK_MS.max;
+    return POLL_MS.max;
   }
 }

@@ -22,36 +22,36 @@ const ALIVE_MS = 6_000;
 const WAITING_MAX = 1_024;
 
 /** The last accepted incarnation, and its address. */
-export interface EarlierStart {
+export interface EarlierIncarnation {
   readonly raftAddress: string;
   readonly nonce: string;
 }
 
-type Line = Pick<Transport, "beat" | "flush" | "peerAt">;
+type ProbeTransport = Pick<Transport, "beat" | "flush" | "peerAt">;
 
 export class MovedHosts {
   readonly #env: Env;
-  readonly #line: Line;
+  readonly #transport: ProbeTransport;
   /** When each new process first tried to connect, by the nonce of its incarnation. */
   readonly #sinceMs = new Map<string, TimeMs>();
 
-  constructor(env: Env, line: Line) {
+  constructor(env: Env, transport: ProbeTransport) {
     this.#env = env;
-    this.#line = line;
+    this.#transport = transport;
   }
 
   /**
    * Returns normally if the new process is the host itself, which has moved. Throws DL_ERR_SYSTEM_BUSY while that is
    * uncertain, and DL_ERR_HOST_CLONED if the earlier incarnation is still alive.
    */
-  check({ hostId, incarnation, raftAddress }: Hello, earlier: EarlierStart): void {
-    if (earlier.raftAddress === raftAddress || this.#line.peerAt === undefined) return;
+  check({ hostId, incarnation, raftAddress }: Hello, earlier: EarlierIncarnation): void {
+    if (earlier.raftAddress === raftAddress || this.#transport.peerAt === undefined) return;
     const { nonce } = incarnation;
     const nowMs = this.#env.now();
     const sinceMs = this.#sinceMs.get(nonce) ?? nowMs;
-    this.#line.beat(earlier.raftAddress);
-    this.#line.flush();
-    const answering = this.#line.peerAt(earlier.raftAddress)?.incarnation.nonce;
+    this.#transport.beat(earlier.raftAddress);
+    this.#transport.flush();
+    const answering = this.#transport.peerAt(earlier.raftAddress)?.incarnation.nonce;
     const isOtherProcess = answering !== undefined && answering !== earlier.nonce;
     if (isOtherProcess || (answering === undefined && nowMs - sinceMs >= MOVED_MS)) {
       this.#sinceMs.delete(nonce);

@@ -25,7 +25,7 @@ import {
 } from "../../shared/types/ids.js";
 import type { DirectoryRefusal, PeerMemory } from "../engine/index.js";
 import type { Hello } from "../transport/port.js";
-import type { EarlierStart } from "./moved-hosts.js";
+import type { EarlierIncarnation } from "./moved-hosts.js";
 import { RowFile, type RowFileOptions } from "./row-file.js";
 
 export const PEERS_FILE = "peers";
@@ -92,7 +92,7 @@ export class PeerRegister implements PeerMemory {
    * returns undefined. `examine` is called before a later incarnation replaces an earlier one, and throws if the
    * earlier one may still be running.
    */
-  check(hello: Hello, examine: (earlier: EarlierStart) => void = () => {}): void {
+  check(hello: Hello, examine: (earlier: EarlierIncarnation) => void = () => {}): void {
     const { hostId, incarnation, deploymentId, dataSetId } = hello;
     if (deploymentId !== this.#self.deploymentId) {
       const what = `deployment ${deploymentId}, expected ${this.#self.deploymentId}`;
@@ -286,7 +286,7 @@ export class PeerRegister implements PeerMemory {
 }
 
 /** Throws the refusal that is recorded in the directory, if any: its data is outdated or copied. */
-export async function demandUsable(place: Omit<RowFileOptions, "name">): Promise<void> {
+export async function throwIfDirectoryRefused(place: Omit<RowFileOptions, "name">): Promise<void> {
   const value = (await RowFile.read({ ...place, name: PEERS_FILE })).get(REFUSED);
   const refusal = value === undefined ? undefined : readRefusal(value);
   if (refusal !== undefined) throw new OpError(refusal.code, `${place.directory}: ${refusal.detail}`);

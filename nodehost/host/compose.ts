@@ -156,7 +156,7 @@ async function watchDirectory(
   const isLogFull = (): boolean => capacity.isLogFull;
   const reserve = new DiskReserve({ env, files, place, isLogFull, onState: (state) => capacity.setDisk(state) });
   cleanup.add("reserve of the disk", () => reserve.close());
-  await reserve.look();
+  await reserve.poll();
 }
 
 /** A new directory of a host with masters belongs to their deployment. */

@@ -325,7 +325,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
         ...clock,
         ...certificate,
         ...(accessWarnings.length > 0 && { accessWarnings }),
-        contacts: contacts.look(),
+        contacts: contacts.poll(),
         ...(keyspaces.length > 0 && { keyspaces }),
       };
     },

@@ -8,7 +8,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import { LIMITS } from "../../shared/limits.js";
 import type { CheckRequest } from "./live-reader.js";
-import { firstError, verdictOf, type Walked } from "./walk.js";
+import { firstError, verdictOf, type WalkResult } from "./walk.js";
 import { WalkStep } from "./walk-steps.js";
 
 /** Only the end of the child's output is kept. */
@@ -26,7 +26,7 @@ export class CheckProcess {
   #stderr = "";
   /** Kills the child when a check makes no progress, or when no further check comes. */
   #timer: NodeJS.Timeout | undefined;
-  #settle: ((result: Walked) => void) | undefined;
+  #settle: ((result: WalkResult) => void) | undefined;
 
   /** Takes the idle child for this program, if there is one. The caller must call its `check` immediately. */
   static takeIdle(idle: IdleChecks, program: string): CheckProcess | undefined {
@@ -55,12 +55,12 @@ export class CheckProcess {
   }
 
   /** Runs one check. A large file takes a long time, so the timeout counts from the child's last sign of progress. */
-  async check(request: CheckRequest, signal: AbortSignal): Promise<Walked> {
+  async check(request: CheckRequest, signal: AbortSignal): Promise<WalkResult> {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");
     signal.addEventListener("abort", this.#kill);
     this.#child.stdin?.write(`${JSON.stringify(request)}\n`);
-    const result = await new Promise<Walked>((resolve) => {
+    const result = await new Promise<WalkResult>((resolve) => {
       this.#settle = resolve;
     });
     this.#settle = undefined;
@@ -81,7 +81,7 @@ export class CheckProcess {
     }
   }
 
-  #onExit(result: Walked): void {
+  #onExit(result: WalkResult): void {
     this.#retire();
     this.#settle?.(result);
   }

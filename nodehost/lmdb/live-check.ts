@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../../shared/errors.js";
 import { CheckProcess, type IdleChecks } from "./check-process.js";
-import { type Walked, withoutPreloads } from "./walk.js";
+import { type WalkResult, withoutPreloads } from "./walk.js";
 
 export interface LiveCheck {
   readonly db: Pick<RootDatabase, "readerCheck">;
@@ -33,7 +33,7 @@ export interface LiveCheck {
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
-  const read = (): Promise<Walked> =>
+  const read = (): Promise<WalkResult> =>
     withoutPreloads((env) => run(check, () => new CheckProcess(check.idle, program, env)));
   const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
@@ -47,7 +47,7 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<Walked> {
+async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<WalkResult> {
   const { directory, isWhole = false, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {

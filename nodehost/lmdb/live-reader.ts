@@ -46,7 +46,7 @@ export interface CheckRequest {
 /** The main function of a child. It checks one environment per request, and exits after a check that does not pass. */
 export async function checkAsChild(createChecker: () => RecordChecker): Promise<never> {
   try {
-    yieldProcessor();
+    lowerPriority();
     for await (const line of createInterface({ input: process.stdin })) await check(JSON.parse(line), createChecker());
   } catch (error) {
     writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
@@ -68,7 +68,7 @@ async function check({ directory, isWhole }: CheckRequest, checker: RecordChecke
   writeSync(STDOUT, WalkStep.Sound);
 }
 
-function yieldProcessor(): void {
+function lowerPriority(): void {
   try {
     setPriority(NICENESS);
   } catch {

@@ -120,7 +120,7 @@ export async function openCheckedLmdb<T>(
       close,
     });
     if (bytes === 0) await mark.create();
-    mark.setSound(!isUnchecked);
+    mark.setHealthy(!isUnchecked);
     host.pageCache.add(file, bytes);
     OPENED.publish({ directory });
     return result;
@@ -162,9 +162,9 @@ class Checks {
     try {
       await running;
       this.isDue = false;
-      this.#mark.setSound(true);
+      this.#mark.setHealthy(true);
     } catch (error) {
-      if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#mark.setSound(false);
+      if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#mark.setHealthy(false);
       throw error;
     } finally {
       this.#running.delete(cancel);

@@ -21,7 +21,7 @@ const BLOCK_BYTES = 512;
 const { EACCES, EAGAIN, EDQUOT, EINTR, EIO, EMFILE, ENFILE, ENOENT, ENOLCK, ENOMEM, ENOSPC, EPERM, EROFS } =
   constants.errno;
 /** lmdb reports system errors by number. EINVAL is omitted, because damaged data can cause it too. */
-const OF_SYSTEM: readonly unknown[] = [
+const SYSTEM_ERRNOS: readonly unknown[] = [
   EACCES,
   EAGAIN,
   EDQUOT,
@@ -40,7 +40,7 @@ const OF_SYSTEM: readonly unknown[] = [
 /** True if the error comes from the operating system, and so says nothing about the content of a file. */
 export function isSystemFailure(error: unknown): boolean {
   if (isDiskFull(error) || systemCode(error) !== undefined) return true;
-  return isError(error) && "code" in error && OF_SYSTEM.includes(error.code);
+  return isError(error) && "code" in error && SYSTEM_ERRNOS.includes(error.code);
 }
 
 /** How lmdb turns keys and values into bytes, and back. Default: ordered keys, and a new buffer for each value. */

@@ -64,18 +64,18 @@ export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: n
 
 /** The size of the data. The file can be far larger, for example after a slow backup. */
 export function usedBytesOf(db: Db): number {
-  return soundPagesOf(db)?.usedBytes ?? 0;
+  return tryPagesOf(db)?.usedBytes ?? 0;
 }
 
 /** True if a rewrite is worthwhile. `fileBytes` defaults to the total size of the file's pages. */
 export function isMostlyFree(db: Db, fileBytes?: number): boolean {
-  const pages = soundPagesOf(db);
+  const pages = tryPagesOf(db);
   if (pages === undefined) return false;
   const bytes = fileBytes ?? pages.bytes;
   return pages.usedBytes < bytes / 2 && bytes - pages.usedBytes >= GAIN_BYTES_MIN;
 }
 
-function soundPagesOf(db: Db): ReturnType<typeof pagesOf> | undefined {
+function tryPagesOf(db: Db): ReturnType<typeof pagesOf> | undefined {
   try {
     return pagesOf(db);
   } catch {

@@ -18,7 +18,7 @@ export class UseMark {
   readonly #directory: string;
   readonly #path: string;
   #length = 0;
-  #isSound = false;
+  #isHealthy = false;
   #firstCommit: "due" | "running" | "done" = "due";
 
   constructor(directory: string) {
@@ -39,8 +39,8 @@ export class UseMark {
     }
   }
 
-  setSound(isSound: boolean): void {
-    this.#isSound = isSound;
+  setHealthy(isHealthy: boolean): void {
+    this.#isHealthy = isHealthy;
     this.#update();
   }
 
@@ -60,7 +60,7 @@ export class UseMark {
   }
 
   #update(): void {
-    this.#setLength(Number(this.#isSound && this.#firstCommit !== "running"));
+    this.#setLength(Number(this.#isHealthy && this.#firstCommit !== "running"));
   }
 
   /**

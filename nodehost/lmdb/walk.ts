@@ -29,7 +29,7 @@ const LEFT_BYTES = 16 * 1024 * 1024;
  */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
-export interface Walked {
+export interface WalkResult {
   /**
    * `notBegun`: the child exited before it opened the environment. `unfinished`: something other than damage stopped
    * it.
@@ -45,7 +45,7 @@ export async function walkLmdb(directory: string): Promise<void> {
   const { size } = await stat(file);
   const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory, size);
   const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
-  let walked: Walked;
+  let walked: WalkResult;
   try {
     walked = await walk(copy === undefined ? [directory, "abort"] : [copy, "write"], timeoutMs);
   } finally {
@@ -68,13 +68,13 @@ export async function walkLmdb(directory: string): Promise<void> {
  * second process, for example by listening on a port. If the child cannot start that way, it is retried with
  * NODE_OPTIONS, because a preloaded module may be needed to resolve packages.
  */
-export async function withoutPreloads(runChild: (env: NodeJS.ProcessEnv) => Promise<Walked>): Promise<Walked> {
+export async function withoutPreloads(runChild: (env: NodeJS.ProcessEnv) => Promise<WalkResult>): Promise<WalkResult> {
   const { NODE_OPTIONS, ...env } = process.env;
   const walked = await runChild(env);
   return walked.verdict === "notBegun" && NODE_OPTIONS ? await runChild(process.env) : walked;
 }
 
-function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
+function walk(args: readonly string[], timeoutMs: number): Promise<WalkResult> {
   return withoutPreloads((env) => run(args, env, timeoutMs));
 }
 
@@ -101,8 +101,8 @@ async function copiedTo(place: string, directory: string, size: number): Promise
   }
 }
 
-function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<Walked> {
-  return new Promise<Walked>((resolve) => {
+function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<WalkResult> {
+  return new Promise<WalkResult>((resolve) => {
     execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
       const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstError(stderr));
       resolve({
@@ -119,7 +119,7 @@ interface Ending {
   readonly code?: unknown;
 }
 
-export function verdictOf(stdout: string, error: Ending | null): Walked["verdict"] {
+export function verdictOf(stdout: string, error: Ending | null): WalkResult["verdict"] {
   if (stdout.includes(WalkStep.Sound)) return "sound";
   if (stdout.includes(WalkStep.Damaged)) return "damaged";
   if (!stdout.includes(WalkStep.Begun)) return "notBegun";

@@ -191,7 +191,7 @@ function writeHeader(view: DataView, at: number, header: FrameHeader, segment: S
 }
 
 /** True if a file with these first bytes was written to as segment `id` of the data set. */
-export function beginsWritten(
+export function startsWithFrame(
   bytes: Uint8Array,
   owner: { readonly dataSetId: DataSetId; readonly id: number },
   crc32: Crc32,

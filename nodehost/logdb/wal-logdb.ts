@@ -17,7 +17,7 @@ import type { CanShrink, LogRoom, LogUse } from "./types.js";
 import { nameOf } from "./update-check.js";
 import { type Append, prepareBatch, type Replicas } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
-import { Relocator, winnableBytes } from "./wal-relocate.js";
+import { Relocator, reclaimableBytes } from "./wal-relocate.js";
 import type { WalRange } from "./wal-replica.js";
 import { FLOOR_ROW, numberRow, removedRow } from "./wal-rows.js";
 import { WalWriter, type WriterStart } from "./wal-writer.js";
@@ -180,7 +180,7 @@ export class WalLog implements WalLogDb {
     for (const segment of used) {
       segments += 1;
       bytes += segment.length;
-      neededBytes += segment.length - winnableBytes(segment);
+      neededBytes += segment.length - reclaimableBytes(segment);
       // Segments after the current one are empty.
       if (segment === this.#writer.segment) break;
     }

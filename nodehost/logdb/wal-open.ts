@@ -73,7 +73,7 @@ interface Opening {
 }
 
 /** The resources to release if opening fails. */
-interface Late {
+interface OpenResources {
   log: WalLog | undefined;
   store: CheckpointStore | undefined;
   segments: SegmentSet | undefined;
@@ -82,46 +82,46 @@ interface Late {
 
 /** Rejects with an OpError (see the header) or a FatalStorageError, after it has released everything. */
 export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> {
-  const late: Late = { log: undefined, store: undefined, segments: undefined, fail: () => undefined };
+  const resources: OpenResources = { log: undefined, store: undefined, segments: undefined, fail: () => undefined };
   const overdue = new Promise<never>((_, reject) => {
-    late.fail = reject;
+    resources.fail = reject;
   });
   overdue.catch(() => undefined);
   const watch = new Watch(options.env, options.writeDeadlineMs ?? LIMITS.walWriteDeadlineMs, (what) => {
-    late.log?.overdue(what);
-    late.fail(new FatalStorageError(`${what} did not settle in time`, { stuck: true }));
+    resources.log?.overdue(what);
+    resources.fail(new FatalStorageError(`${what} did not settle in time`, { stuck: true }));
   });
   try {
-    return await Promise.race([openWatched(options, watch, late), overdue]);
+    return await Promise.race([openWatched(options, watch, resources), overdue]);
   } catch (error) {
     watch.stop();
-    const closed = closeAll(late);
+    const closed = closeAll(resources);
     // After a stuck operation, closing may be stuck too.
     if (!(error instanceof FatalStorageError)) await closed;
     throw typed(error);
   }
 }
 
-async function openWatched(options: WalLogDbOptions, watch: Watch, late: Late): Promise<WalLogDb> {
+async function openWatched(options: WalLogDbOptions, watch: Watch, resources: OpenResources): Promise<WalLogDb> {
   const { files, walDir, dataDir, dataSetId } = options;
   const directory = `${dataDir}/checkpoint`;
   await watch.during("making the directories", files.makeDirectory(walDir));
   await watch.during("making the directories", files.makeDirectory(directory));
   const store = await options.checkpointStore(directory);
-  late.store = store;
+  resources.store = store;
   await watch.during("syncing the directory", files.syncDirectory(directory));
   const { crc32 } = options.env;
   const sizes = options.segmentSizes ?? { firstBytes: 8 * MIB, maxBytes: 64 * MIB };
   const segments = new SegmentSet({ files, walDir, dataSetId, crc32, store, watch, sizes });
-  late.segments = segments;
+  resources.segments = segments;
   const rows = await store.load();
   const opening: Opening = { options, store, segments, watch, merge: new Merge(removedOf(rows)) };
   await checkDirectories(opening, rows);
-  late.log = await recover(opening, rows);
-  return late.log;
+  resources.log = await recover(opening, rows);
+  return resources.log;
 }
 
-async function closeAll({ segments, store }: Late): Promise<void> {
+async function closeAll({ segments, store }: OpenResources): Promise<void> {
   await segments?.closeFiles().catch(() => undefined);
   await store?.close().catch(() => undefined);
 }
@@ -177,7 +177,7 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   const floor = rows.get(FLOOR_ROW);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
-  await makeTrue(opening, found);
+  await syncRecoveredLog(opening, found);
   const incomplete = merge.incomplete ?? textOf(rows.get(INCOMPLETE_ROW));
   // Commit this row before a new segment begins. The segment's checkpoint frame claims to list all replicas, so without
   // the row the next start would wrongly consider the log complete.
@@ -224,7 +224,7 @@ class Progress {
  * Makes everything that recovery has read durable. Also clears the headers of a torn frame, so that no later scan finds
  * it.
  */
-async function makeTrue(opening: Opening, found: ScanResult): Promise<void> {
+async function syncRecoveredLog(opening: Opening, found: ScanResult): Promise<void> {
   const { watch, segments } = opening;
   const { current, lastFrame } = found;
   for (const { segment, at } of found.remains) {

@@ -76,7 +76,7 @@ export class Relocator {
   #stopped = false;
   #wake: () => void = () => undefined;
   /** Damaged blocks, which cannot be moved, and segments that contain nothing else. They are not tried again. */
-  readonly #rotten = new WeakSet<WalRange>();
+  readonly #damagedRanges = new WeakSet<WalRange>();
   readonly #pinned = new WeakSet<Segment>();
   #bytesMoved = 0;
   #later: TimerHandle | undefined;
@@ -121,10 +121,10 @@ export class Relocator {
       this.#seen.clear();
       return undefined;
     }
-    this.#look();
+    this.#recordLiveBytes();
     if (oldest === this.#ports.current() || oldest.liveRanges === 0 || this.#pinned.has(oldest)) return undefined;
     if (!this.#gains(GAIN_PART)) return undefined;
-    return this.#isLeft(oldest) ? oldest : undefined;
+    return this.#hasStoppedShrinking(oldest) ? oldest : undefined;
   }
 
   /** True if moving the blocks of some of the oldest segments would free at least this fraction of those segments. */
@@ -135,7 +135,7 @@ export class Relocator {
     for (const segment of this.#ports.used) {
       if (segment === current) return false;
       bytes += segment.length;
-      freeBytes += winnableBytes(segment);
+      freeBytes += reclaimableBytes(segment);
       if (freeBytes >= bytes * part) return true;
     }
     return false;
@@ -145,7 +145,7 @@ export class Relocator {
    * True if the oldest segment has stopped shrinking by itself. Moving the blocks of a replica that is about to be
    * compacted is wasted work. With many such replicas, an overlong log would do nothing but rewrite itself.
    */
-  #isLeft(oldest: Segment): boolean {
+  #hasStoppedShrinking(oldest: Segment): boolean {
     const { env, delayMs } = this.#ports;
     if (this.#isHurried && oldest.liveBytes <= oldest.length * REST_PART) return true;
     const quietMs = env.now() - (this.#seen.get(oldest)?.atMs ?? env.now());
@@ -159,7 +159,7 @@ export class Relocator {
   }
 
   /** Records when the live bytes of each segment last changed. Covers all segments, because they shrink together. */
-  #look(): void {
+  #recordLiveBytes(): void {
     const { env, used } = this.#ports;
     const nowMs = env.now();
     for (const segment of used) {
@@ -195,7 +195,7 @@ export class Relocator {
   #movesOf(segment: Segment): Move[] {
     const moves: Move[] = [];
     for (const replica of this.#ports.table.values()) {
-      for (const range of replica.log.filter((r) => r.segment === segment && !this.#rotten.has(r))) {
+      for (const range of replica.log.filter((r) => r.segment === segment && !this.#damagedRanges.has(r))) {
         moves.push({ replica, range });
       }
     }
@@ -242,7 +242,7 @@ export class Relocator {
       return bytes;
     } catch (error) {
       if (!replica.log.holds(range)) return undefined;
-      this.#rotten.add(range);
+      this.#damagedRanges.add(range);
       const { segment, offset } = range;
       const where = { replica: nameOf(replica), segment: segment.fileName, offset, error: errorText(error) };
       this.#ports.env.logger.error(where, "a block of the log is damaged");
@@ -273,7 +273,7 @@ export class Relocator {
  * Bytes of a segment that become free if its live blocks are moved. If a segment mostly contains moved blocks, its
  * frames are already packed: then only dropped entries count.
  */
-export function winnableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
+export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
   const isPacked = movedBytes * 2 >= length;
   return (isPacked ? placedBytes : length) - liveBytes;
 }

@@ -13,7 +13,7 @@ import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointChange, CheckpointStore } from "./checkpoint-store.js";
-import { beginsWritten, FRAME_HEADER_BYTES, roundUp, segmentSeed } from "./wal-format.js";
+import { FRAME_HEADER_BYTES, roundUp, segmentSeed, startsWithFrame } from "./wal-format.js";
 import type { Segment } from "./wal-replica.js";
 import type { Watch } from "./wal-watch.js";
 
@@ -30,7 +30,7 @@ const ZERO_PIECE_BYTES = 32 * 1024;
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
 /** A step must finish within the write deadline, even on a slow disk. */
 const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
-const HEADWAY = 2;
+const ZERO_SPEED_FACTOR = 2;
 
 export const SEGMENTS_ROW = "segments";
 /**
@@ -136,7 +136,7 @@ export class SegmentSet {
       const bytes = new Uint8Array(FRAME_HEADER_BYTES);
       const count = await handle.read(bytes, 0);
       const id = Number(fileName.slice(FILE_PREFIX.length, -FILE_SUFFIX.length));
-      if (!beginsWritten(bytes.subarray(0, count), { dataSetId, id }, crc32)) return;
+      if (!startsWithFrame(bytes.subarray(0, count), { dataSetId, id }, crc32)) return;
     } finally {
       await handle.close();
     }
@@ -393,7 +393,7 @@ export function stepBytes(now: {
   readonly filled: number;
 }): number {
   const stepsLeft = now.roomLeft / Math.max(1, now.filled);
-  const bytes = Math.min(ZERO_STEP_BYTES_MAX, (HEADWAY * now.zerosLeft) / Math.max(1, stepsLeft));
+  const bytes = Math.min(ZERO_STEP_BYTES_MAX, (ZERO_SPEED_FACTOR * now.zerosLeft) / Math.max(1, stepsLeft));
   return Math.max(ZERO_STEP_BYTES_MIN, Math.ceil(bytes / ZERO_PIECE_BYTES) * ZERO_PIECE_BYTES);
 }
 

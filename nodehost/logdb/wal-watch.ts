@@ -10,7 +10,7 @@
 import type { Env } from "../../shared/env/env.js";
 
 /** Number of checks within one write deadline. */
-const LOOKS = 10;
+const CHECKS_PER_DEADLINE = 10;
 
 export class Watch {
   readonly #env: Env;
@@ -61,7 +61,7 @@ export class Watch {
    */
   #clock(): number {
     const nowMs = this.#env.now();
-    this.#ranMs += Math.min(nowMs - this.#readMs, this.#deadlineMs / LOOKS);
+    this.#ranMs += Math.min(nowMs - this.#readMs, this.#deadlineMs / CHECKS_PER_DEADLINE);
     this.#readMs = nowMs;
     return this.#ranMs;
   }
@@ -69,11 +69,11 @@ export class Watch {
   #arm(remainingMs: number): void {
     this.#armed = true;
     // Round up: a clock with a resolution of 1 ms would not advance within a fraction.
-    const delayMs = Math.ceil(Math.min(remainingMs, this.#deadlineMs / LOOKS));
-    this.#env.timers.after(delayMs, () => this.#env.timers.soon(() => this.#look()));
+    const delayMs = Math.ceil(Math.min(remainingMs, this.#deadlineMs / CHECKS_PER_DEADLINE));
+    this.#env.timers.after(delayMs, () => this.#env.timers.soon(() => this.#check()));
   }
 
-  #look(): void {
+  #check(): void {
     this.#armed = false;
     if (this.#stopped) return;
     const now = this.#clock();

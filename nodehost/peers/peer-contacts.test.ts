@@ -25,7 +25,7 @@ test("each host connects to the next three, so that three hosts connect to it", 
     const { state, contacts, learn } = bench(hostId);
     learn(all.slice(0, 5));
     learn(all.slice(5));
-    contacts.look();
+    contacts.poll();
     assert.equal(state.called.size, 3);
     assert.ok(!state.called.has(hostId));
     for (const target of state.called) calls.set(target, (calls.get(target) ?? 0) + 1);
@@ -38,20 +38,20 @@ test("each host connects to the next three, so that three hosts connect to it", 
 
 test("reports how long a host has not answered, and why; a removed host is no longer contacted", () => {
   const { state, contacts, learn } = bench("a");
-  assert.deepEqual(contacts.look(), []);
+  assert.deepEqual(contacts.poll(), []);
   learn(["a", "b", "c"]);
-  contacts.look();
+  contacts.poll();
   contacts.onUnreachable("b", "bad certificate");
   contacts.onUnreachable("x", "nobody asked");
   state.open.add("c");
   state.nowMs = 3_000;
   const failing = { hostId: "b", connected: false, failingMs: 3_000, why: "bad certificate" };
   const connected = { connected: true, failingMs: 0, why: "" };
-  assert.deepEqual(contacts.look(), [failing, { hostId: "c", ...connected }]);
+  assert.deepEqual(contacts.poll(), [failing, { hostId: "c", ...connected }]);
   state.open.add("b");
-  assert.deepEqual(contacts.look()[0], { hostId: "b", ...connected });
+  assert.deepEqual(contacts.poll()[0], { hostId: "b", ...connected });
   state.open.delete("b");
-  assert.equal(contacts.look()[0]?.failingMs, 0, "a new silence begins anew");
+  assert.equal(contacts.poll()[0]?.failingMs, 0, "a new silence begins anew");
   learn([], ["b"]);
-  assert.deepEqual(contacts.look(), [{ hostId: "c", ...connected }]);
+  assert.deepEqual(contacts.poll(), [{ hostId: "c", ...connected }]);
 });

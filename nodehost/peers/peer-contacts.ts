@@ -58,7 +58,7 @@ export class PeerContacts {
   }
 
   /** Returns the state of each connection, and tries all of them again. Called once per report. */
-  look(): PeerContact[] {
+  poll(): PeerContact[] {
     const { env, transport } = this.#options;
     const nowMs = env.now();
     const contacts = this.#called.map((hostId): PeerContact => {

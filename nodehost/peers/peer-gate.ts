@@ -68,7 +68,7 @@ export class PeerGate implements TransportHandler {
       peers.check(hello, (earlier) => this.#moved.check(hello, earlier));
     } catch (error) {
       this.#refusedPeers.add();
-      this.#lookAtTwin(hello);
+      this.#handleTwin(hello);
       throw error;
     }
     addressBook.learn(hello.hostId, hello.raftAddress, hello.incarnation.counter);
@@ -149,7 +149,7 @@ export class PeerGate implements TransportHandler {
    * Handles another process with this host's identity. The process that started later is the copy. If neither is later,
    * the peers decide.
    */
-  #lookAtTwin(hello: Hello): void {
+  #handleTwin(hello: Hello): void {
     const { peers, env } = this.#options;
     if (!peers.isTwin(hello)) return;
     const { raftAddress, incarnation } = hello;

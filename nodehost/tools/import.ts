@@ -25,7 +25,7 @@ import {
 } from "../api/index.js";
 import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
-import { type DataOptions, typed, withData } from "./open-data.js";
+import { type DataOptions, withData, withTypedDiskErrors } from "./open-data.js";
 
 /** The export, the new replica, and the directory of its host. */
 export interface ImportOptions extends DataOptions, ImportedReplica {}
@@ -35,7 +35,7 @@ export interface ImportOptions extends DataOptions, ImportedReplica {}
  * DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here: use `replace`), DL_ERR_LOGDB_CORRUPT, DL_ERR_DISK_FULL.
  */
 export function importSnapshot(options: ImportOptions): Promise<ImportReport> {
-  return typed(`import from ${options.from}`, () => importFrom(options));
+  return withTypedDiskErrors(`import from ${options.from}`, () => importFrom(options));
 }
 
 async function importFrom(options: ImportOptions): Promise<ImportReport> {

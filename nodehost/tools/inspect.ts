@@ -13,7 +13,7 @@ import { dataPaths, lockDirectory, readIdentity } from "../api/index.js";
 import { type InspectedLog, inspectWal, lmdbCheckpointFactory } from "../logdb/index.js";
 import type { MachineKind, RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
-import { type DataOptions, typed } from "./open-data.js";
+import { type DataOptions, withTypedDiskErrors } from "./open-data.js";
 
 /** The stored state of one replica. */
 export interface InspectedReplica {
@@ -53,7 +53,7 @@ export interface Inspection {
 
 /** DL_ERR_DIRECTORY_LOCKED while the host runs; DL_ERR_INVALID_ARGUMENT if no host has used the directory. */
 export function inspectData(options: DataOptions): Promise<Inspection> {
-  return typed(`inspection of ${options.dataDir}`, () => inspect(options));
+  return withTypedDiskErrors(`inspection of ${options.dataDir}`, () => inspect(options));
 }
 
 async function inspect(options: DataOptions): Promise<Inspection> {

@@ -34,7 +34,7 @@ export interface OpenData {
  * Runs a tool, and converts disk errors to OpErrors. Their outcome is "unknown", because the tool may have done its
  * work.
  */
-export async function typed<T>(what: string, work: () => Promise<T>): Promise<T> {
+export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -14,11 +14,11 @@ import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
-import { demandUsable, usedIds } from "../api/index.js";
+import { throwIfDirectoryRefused, usedIds } from "../api/index.js";
 import { membershipAtLast } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
 import { checkSnapshot } from "./inspect.js";
-import { type DataOptions, type OpenData, replicaHere, typed, withData } from "./open-data.js";
+import { type DataOptions, type OpenData, replicaHere, withData, withTypedDiskErrors } from "./open-data.js";
 import {
   type MembershipPlan,
   parseToken,
@@ -106,10 +106,10 @@ function withReplica<T>(
   work: (data: OpenData, replica: RecoveredReplica, scope: TokenScope) => Promise<T>,
 ): Promise<T> {
   const { shardId, dataDir } = options;
-  return typed(`reconfiguring shard ${shardId}`, () =>
+  return withTypedDiskErrors(`reconfiguring shard ${shardId}`, () =>
     withData(options, async (data) => {
       const { files, env, deploymentId } = data;
-      await demandUsable({ files, directory: dataDir, crc32: env.crc32 });
+      await throwIfDirectoryRefused({ files, directory: dataDir, crc32: env.crc32 });
       return work(data, replicaHere(data, shardId), { deploymentId, shardId, crc32: env.crc32 });
     }),
   );

@@ -12,9 +12,9 @@
  */
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { demandUsable } from "../api/index.js";
+import { throwIfDirectoryRefused } from "../api/index.js";
 import { soleMember } from "../engine/index.js";
-import { type DataOptions, replicaHere, typed, withData } from "./open-data.js";
+import { type DataOptions, replicaHere, withData, withTypedDiskErrors } from "./open-data.js";
 
 /** The surviving replica and its data directory. */
 export interface ShrinkOptions extends DataOptions {
@@ -48,13 +48,13 @@ export interface ShrinkReport {
  * DL_ERR_HOST_CLONED (peers refused this directory permanently, so no replica starts there).
  */
 export function shrinkToSurvivors(options: ShrinkOptions): Promise<ShrinkReport> {
-  return typed(`shrinking shard ${options.shardId}`, () => shrink(options));
+  return withTypedDiskErrors(`shrinking shard ${options.shardId}`, () => shrink(options));
 }
 
 function shrink(options: ShrinkOptions): Promise<ShrinkReport> {
   return withData(options, async (data) => {
     const { logDb, env, files, hostId } = data;
-    await demandUsable({ files, directory: options.dataDir, crc32: env.crc32 });
+    await throwIfDirectoryRefused({ files, directory: options.dataDir, crc32: env.crc32 });
     const { shardId, replicaId, hardState, last } = replicaHere(data, options.shardId, options.replicaId);
     const key = { shardId, replicaId };
     const replica = replicaHere(data, shardId, replicaId);

@@ -189,7 +189,7 @@ export class Connection implements FrameSink, Closable {
       this.#reader.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length));
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      if (this.#state === "hello" && !this.#dialing && isTlsGreeting(chunk)) this.#metTls();
+      if (this.#state === "hello" && !this.#dialing && isTlsGreeting(chunk)) this.#rejectTlsClient();
       else this.#malformed(error);
     }
   }
@@ -203,7 +203,7 @@ export class Connection implements FrameSink, Closable {
   }
 
   /** Answers a TLS client with a TLS alert, so that it can report the cause. */
-  #metTls(): void {
+  #rejectTlsClient(): void {
     const error = new OpError("DL_ERR_TLS", SPEAKS_TLS);
     this.#core.malformed(this.#socket.remoteAddress ?? "unknown", error);
     this.finish(TLS_ALERT);
