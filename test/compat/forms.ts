@@ -20,7 +20,7 @@ const OBJECT_ENTRIES = [
   ...["outcomes", "messages", "delivered", "versions", "level", "bound", "hold", "rewind", "suspect", "amend"],
   ...["data", "fill", "stage", "sweep", "work", "letters", "fire", "effects"],
   ...["fire named", "forget", "declare", "index page", "census", "23", "24", "alarms", "freeze", "thaw", "retire"],
-  ...["29", "replace", "change log"],
+  ...["29", "replace", "change log", "import", "release", "progress"],
 ];
 const SNAPSHOT_FLAGS = ["shrunk", "on disk", "compressed", "external files"];
 

@@ -15,14 +15,15 @@ import { exportUrl } from "./build.js";
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
 /** The release before. */
-export const PREVIOUS = "5fc49092";
+export const PREVIOUS = "74d273cd";
 
 /** The releases whose servers work together with those of the present build (`PEER_LEVEL_MIN`). */
 export const PEERS = [
   { release: "fceb3eff", version: "0.4.0", featureLevel: 4 },
   { release: "5b8cd093", version: "0.5.0", featureLevel: 5 },
   { release: "75b19900", version: "0.6.0", featureLevel: 5 },
-  { release: PREVIOUS, version: "0.7.0", featureLevel: 7 },
+  { release: "5fc49092", version: "0.7.0", featureLevel: 7 },
+  { release: PREVIOUS, version: "0.8.0", featureLevel: 8 },
 ] as const;
 
 export interface OldBuild {
