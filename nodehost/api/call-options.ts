@@ -4,7 +4,7 @@ export interface CallOptions {
   readonly timeoutMs?: number;
   /** Cancels the call. A command that was already sent may still take effect. */
   readonly signal?: AbortSignal;
-  /** The caller can turn to another host, so a stalled replica refuses the call. @internal */
+  /** The caller can turn to another host, so the call waits for no stalled replica and no leader transfer. @internal */
   readonly isRemote?: boolean;
 }
 
@@ -23,4 +23,6 @@ export interface ProposalOptions extends CallOptions {
   readonly notifyCommit?: boolean;
   /** The caller has made sure that the command adds nothing, which its bytes may not show. @internal */
   readonly onlyDeletes?: boolean;
+  /** Only the local replica may append the command, as the leader of this term. @internal */
+  readonly leaderTerm?: number;
 }

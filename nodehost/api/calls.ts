@@ -432,6 +432,9 @@ export class Calls {
     request.timeoutMs = timeoutMs;
     request.notifyCommit = options?.notifyCommit ?? false;
     request.isRemote = options?.isRemote === true;
+    // The masters' own shard is exempt: a master that is no longer the leader must not insist on its commands.
+    request.awaitsTransfer = !request.isRemote && shardId !== 0;
+    request.leaderTerm = options?.leaderTerm ?? 0;
     request.onlyDeletes = options?.onlyDeletes === true;
     traceRequest(request, this.#env.now);
     if (options?.signal !== undefined) cancelWith(request, options.signal);

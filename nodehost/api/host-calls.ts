@@ -413,7 +413,7 @@ export abstract class HostCalls {
   }
   /**
    * Transfers leadership from the local replica to another voter. Completes when another replica leads; `leader` of the
-   * result has its id and term. Until then, for at most an election timeout, proposals are dropped and can be retried.
+   * result has its id and term. Proposals and reads on any replica wait meanwhile, within their timeouts.
    * Rejected with DL_ERR_NOT_LEADER, DL_ERR_INVALID_TARGET (not another voter) or DL_ERR_SYSTEM_BUSY (a transfer is in
    * progress). Aborted with DL_ERR_TIMEOUT after an election timeout: the outcome is `rejected` if the target did not
    * catch up, and `unknown` if it was already asked to campaign.
@@ -853,7 +853,7 @@ export abstract class HostCalls {
     const { env } = this.parts;
     checkStart(start);
     await cancellable(env, options, `start of shard ${start.config.shardId}`, (signal) =>
-      startReplica(this.#engine, { ...start, signal }, env.logger),
+      startReplica(this.parts, { ...start, signal }),
     );
   }
 

@@ -27,6 +27,7 @@ import {
   type StateMachineFactory,
 } from "../rsm/index.js";
 import { checkMembers, checkTarget } from "./options.js";
+import type { Parts } from "./parts.js";
 
 /** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
 const NO_ROOM_RETRY_MS = 1_000;
@@ -65,7 +66,7 @@ export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initi
   throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${shown(given)}, expected { shardId, replicaId }`);
 }
 
-export async function startReplica(engine: Engine, start: ReplicaStart, logger: Logger): Promise<void> {
+export async function startReplica({ engine, env }: Parts, start: ReplicaStart): Promise<void> {
   const config = completeConfig(start.config);
   if (config.isWitness !== (start.kind === "witness")) {
     const given = start.kind === "witness" ? "no machine" : `a machine of kind ${start.kind}`;
@@ -76,7 +77,7 @@ export async function startReplica(engine: Engine, start: ReplicaStart, logger: 
     );
   }
   for (const target of start.initialMembers.values()) checkTarget(target);
-  await startInEngine(engine, { ...start, config }, { logger, stuckAt: 0, times: 0 });
+  await startInEngine(engine, { ...start, config }, { logger: env.logger, stuckAt: 0, times: 0 });
 }
 
 async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Promise<void> {

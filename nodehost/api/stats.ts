@@ -22,7 +22,7 @@ export interface ShardStats {
    * fails.
    */
   readonly resting: boolean;
-  /** Target of the leadership transfer in progress, 0 if there is none. Proposals are refused during a transfer. */
+  /** Target of the leadership transfer in progress, 0 if there is none. Proposals wait during a transfer. */
   readonly transferTarget: ReplicaId;
   readonly commitIndex: Index;
   readonly appliedIndex: Index;

@@ -57,7 +57,7 @@ function gapMs(written: readonly Written[]): number {
   return Math.max(...times.slice(1).map((at, i) => at - (times[i] ?? at)));
 }
 
-test("leadership moves during writes: each write is applied, or rejected and retryable (P18)", async (t) => {
+test("leadership moves during writes: each write is applied (P18)", async (t) => {
   const [cluster, first] = await started(t, {}, { electionTicks: 2 * ELECTION_TICKS });
   const written: Written[] = [];
   const run = { written, done: false };
@@ -82,15 +82,9 @@ test("leadership moves during writes: each write is applied, or rejected and ret
   await Promise.all(writers);
   t.diagnostic(`transfers took ${tookMs.map((ms) => ms.toFixed(1)).join(", ")} ms`);
   t.diagnostic(`longest time without an answered write: ${gapMs(written).toFixed(1)} ms`);
-  t.diagnostic(`${written.length} writes, ${written.length - answered(written)} refused`);
   const check = async ({ key, outcome }: Written): Promise<void> => {
-    const value = await cluster.get(at, key);
-    if (outcome.code === "completed") assert.equal(value, "x", key);
-    else {
-      assert.equal(outcome.error?.outcome, "rejected", `${key}: ${outcome.code} ${outcome.error?.message}`);
-      assert.equal(outcome.error?.retryable, true, `${key}: ${outcome.error?.message}`);
-      assert.equal(value, undefined, `${key} was refused`);
-    }
+    assert.equal(outcome.code, "completed", `${key}: ${outcome.error?.message}`);
+    assert.equal(await cluster.get(at, key), "x", key);
   };
   await Promise.all(written.map(check));
 });
@@ -119,13 +113,11 @@ test("P19: a dead target: the second request is busy, the first is aborted, then
   const second = leader.requestLeaderTransfer(SHARD, ((first + 2) % 3) + 1, LONG);
   assert.equal((await second.completed).error?.code, "DL_ERR_SYSTEM_BUSY");
   await eventually("the transfer is under way", () => leader.stats(SHARD).transferTarget === dead + 1 || undefined);
-  const refused = await leader.propose(noOpSession(SHARD), kvPut("a", "0"), LONG).completed;
-  assert.equal(refused.code, "dropped");
-  assert.equal(refused.error?.code, "DL_ERR_SHARD_NOT_READY");
+  const waiting = leader.propose(noOpSession(SHARD), kvPut("a", "0"), LONG);
   const outcome = await state.completed;
   assert.equal(outcome.code, "aborted");
   assert.equal(outcome.error?.code, "DL_ERR_TIMEOUT");
-  await cluster.put(first, "a", "1");
+  assert.equal((await waiting.completed).code, "completed");
   assert.equal(leader.stats(SHARD).transferTarget, 0);
 });
 

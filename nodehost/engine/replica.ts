@@ -444,7 +444,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** Handles expired deadlines of requests and of the core. */
   tick(nowMs: TimeMs): void {
-    this.#requests?.proposals.expire(nowMs);
+    this.#requests?.expireProposals(nowMs);
+    if (this.#requests?.isWaiting === true) this.ready();
     if (this.#requests?.reads.expire(nowMs) === true) this.#asked = true;
     if (this.openReads > 0) this.#refuseStuckReads();
     const isDue = this.#talking && this.raft.deadlineMs <= nowMs;
@@ -464,6 +465,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       if (inbox !== undefined) for (const message of inbox) this.raft.receive(message, nowMs);
       this.#ports.beats.tickCore(this, nowMs);
       if (this.#requests?.queue.waits === true) this.#requests.proposeAll(nowMs);
+      if (this.#requests?.isWaiting === true) this.#requests.resume(nowMs);
       if (!this.#asked) return;
       this.#asked = false;
       this.#tracker.askRead(nowMs);
@@ -586,6 +588,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #failAll(error: OpError): void {
     this.#inbox = undefined;
     this.#held?.rejectAll(this.whyNotWorking());
+    this.#requests?.dropWaiting(this.whyNotWorking());
     this.#requests?.terminateAll(error);
     this.onStateChange?.();
   }
@@ -628,6 +631,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       if (this.openReads > 0) this.#refuseStuckReads();
     }
     for (const dropped of out.dropped) this.#tracker.drop(dropped);
+    if (out.dropped.length > 0 && this.#tracker.isWaiting) this.ready();
     // The tracker also logs the promotions that nobody requested.
     if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
@@ -687,6 +691,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
     this.#requests?.reads.release(applied);
+    if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);
     this.onStateChange?.();
     this.#readyForOutput();

@@ -53,6 +53,7 @@ import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
 import { armNextCampaign, becomeFollower } from "./roles.js";
 import { sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
+import { expectSuccessor } from "./transfer.js";
 import type { RaftRole } from "./types.js";
 import { isPlausible } from "./validate.js";
 
@@ -207,6 +208,8 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.PreVoteResp && m.granted) return true;
   const isLate = isCampaign(s) && (m.type === MessageType.PreVoteResp || m.type === MessageType.VoteResp);
   becomeFollower(s, m.term, 0);
+  // The refusal of a former leader can arrive before its successor's request for a vote, and a non-voter gets no other.
+  if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
   // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
   if (isLate && s.config.preVote) armNextCampaign(s);
   return true;

@@ -28,6 +28,7 @@ import {
 } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
+import { expectSuccessor } from "./transfer.js";
 
 /**
  * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. Waits another election timeout if a
@@ -57,6 +58,7 @@ export function startElection(s: RaftState): void {
 
 function runForLeader(s: RaftState, transfer: boolean): void {
   becomeCandidate(s);
+  if (transfer) expectSuccessor(s);
   const { shardId, id: from, term, lineage } = s;
   const { last: lastIndex, lastTerm } = s.log;
   for (const to of s.voterIds) {
@@ -99,6 +101,7 @@ function canVoteFor(s: RaftState, candidate: ReplicaId): boolean {
 
 /** Called after the term rule and the stickiness check: the message has the current term. */
 export function handleVote(s: RaftState, m: VoteMessage): void {
+  if (m.transfer) expectSuccessor(s);
   if (canVoteFor(s, m.from) && s.log.isUpToDate(m.lastIndex, m.lastTerm)) {
     giveVote(s, m.from);
     return;

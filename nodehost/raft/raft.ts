@@ -11,6 +11,7 @@ import { receive } from "./dispatch.js";
 import { persisted } from "./durability.js";
 import { startElection } from "./election.js";
 import { leaseUntilMs } from "./lease.js";
+import { isLeaving } from "./leaving.js";
 import { configChangeApplied, refreshMembership, restored } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
@@ -24,7 +25,7 @@ import { canPack, pack, type RaftRow, statusOfRow, unpack } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
 import { logAtStart, RaftState } from "./state.js";
 import { avoidLeadership, deadlineMs, excuse, reconfigure, stepDown, tick } from "./timers.js";
-import { beginTransfer } from "./transfer.js";
+import { beginTransfer, isTransferring } from "./transfer.js";
 import type {
   Counters,
   MemberHost,
@@ -109,6 +110,12 @@ export class Raft implements RaftCore {
   tick(nowMs: TimeMs): void {
     this.#advance(nowMs);
     tick(this.#s);
+  }
+
+  isChangingLeader(nowMs: TimeMs): boolean {
+    const s = this.#kept;
+    if (s.packed) return false;
+    return s.role === "leader" ? isTransferring(s) || isLeaving(s) : nowMs < s.successorDueMs;
   }
 
   mayWait(message: Message): boolean {

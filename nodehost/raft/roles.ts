@@ -13,7 +13,7 @@ import { abandonPromotions, recheckPromotions } from "./promotion.js";
 import { abandonForwardedReads, abandonLeaderReads } from "./readindex.js";
 import { abandonWaiting } from "./send.js";
 import type { RaftState } from "./state.js";
-import { leaderKnown } from "./transfer.js";
+import { expectSuccessor, isTransferring, leaderKnown } from "./transfer.js";
 
 /**
  * Sets the election deadline to a random time between T and 2T from now, later for a replica that avoids leadership
@@ -61,12 +61,14 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
  * election deadline, because it may refuse its vote to the candidate that raised the term.
  */
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
+  const wasTransferring = isTransferring(s);
   if (s.role === "leader") leaveLeadership(s);
   if (s.role !== "follower") armElection(s);
   s.quiesced = false;
   s.role = "follower";
   if (term > s.term) setTerm(s, term, 0);
   setLeader(s, leaderId);
+  if (wasTransferring) expectSuccessor(s);
   s.votes.clear();
 }
 

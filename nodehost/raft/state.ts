@@ -180,6 +180,8 @@ export class RaftState {
   readonly metadataBlocks = new MetadataBlocks();
 
   transfer: Transfer | undefined;
+  /** Until this time, the lack of a leader counts as part of a transfer. Reset when a leader is known. */
+  successorDueMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Leader only. */
   readonly promotions = new LazyMap<ReplicaId, Promotion>();
   /**

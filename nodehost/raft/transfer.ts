@@ -15,6 +15,9 @@ import { send } from "./send.js";
 import type { RaftState, Transfer } from "./state.js";
 import type { TransferRefusal, TransferResult } from "./types.js";
 
+/** Election timeouts for which a successor is expected. They allow for a second election if the target fails. */
+const SUCCESSOR_TIMEOUTS = 3;
+
 /**
  * The transfer ends when the next leader is known, or after one election timeout; then this leader accepts proposals
  * again (P19). Reads continue in the meantime, because a heartbeat round confirms them as usual.
@@ -70,8 +73,14 @@ export function recheckTarget(s: RaftState): void {
   if (s.transfer !== undefined && !s.membership.voters.has(s.transfer.target)) abort(s, s.transfer, "targetRemoved");
 }
 
+/** A transfer has left this replica without a leader, so it will know another one soon. */
+export function expectSuccessor(s: RaftState): void {
+  if (s.leaderId === 0) s.successorDueMs = s.nowMs + SUCCESSOR_TIMEOUTS * s.config.electionTimeoutMs;
+}
+
 /** Ends the transfer, because a leader is known: this replica again, or another one. */
 export function leaderKnown(s: RaftState): void {
+  s.successorDueMs = Number.NEGATIVE_INFINITY;
   if (s.transfer === undefined) return;
   if (s.leaderId === s.id) abort(s, s.transfer, "leadsAgain");
   else end(s, s.transfer, { outcome: "done", reason: undefined });

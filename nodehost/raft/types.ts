@@ -380,6 +380,11 @@ export interface RaftCore {
   /** True if `takeOutput` has something to return. Occasionally true although the output is then empty. */
   readonly hasOutput: boolean;
   tick(nowMs: TimeMs): void;
+  /**
+   * True while this replica hands its leadership over, or knows that the shard is electing the target of a transfer. A
+   * proposal would be dropped now, but a leader will accept it soon.
+   */
+  isChangingLeader(nowMs: TimeMs): boolean;
   /** True if receiving `message` would cause nothing now, so that it can wait for the next input. */
   mayWait(message: Message): boolean;
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */

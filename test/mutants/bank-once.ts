@@ -69,8 +69,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "cancelled-is-appended",
     file: "nodehost/engine/requests/proposal-queue.ts",
-    find: "      if (request.settled) {\n        flush();\n        continue;\n      }\n",
-    replace: "",
+    find: "if (request.settled || admit",
+    replace: "if (admit",
     invariant: "a proposal that was canceled before its turn, and reported as without effect, is appended (R18)",
   },
   {

@@ -8,7 +8,7 @@ import type { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { underWayError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { QueuedProposal } from "../requests/proposal-queue.js";
+import type { QueuedProposal } from "../requests/requests.js";
 
 export type Proposal = Omit<QueuedProposal, "firstSequence">;
 

@@ -12,6 +12,9 @@ import type { SessionRefusal } from "../../../shared/types/session.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
 
+/** Takes over `count` commands of a request that were not appended, from `sequence` on. Returns false to decline. */
+type Keep = (request: RequestState, sequence: number, count: number) => boolean;
+
 /** Open proposals by sequence. A batch has one slot per command. */
 export class PendingProposals {
   #slots: (RequestState | undefined)[] = [];
@@ -25,6 +28,8 @@ export class PendingProposals {
   #notifyBefore = 0;
   /** Number of commands applied so far. */
   answered = 0;
+  /** Sequence of the last applied command whose request awaits transfers. No earlier command may be submitted again. */
+  lastOrdered = 0;
 
   /** `first` is the sequence of the first command. */
   constructor(first = 1) {
@@ -55,12 +60,17 @@ export class PendingProposals {
     return this.#earliestMs;
   }
 
-  /** Assigns a sequence to each command of `request`. Returns the first one. */
-  add(request: RequestState): number {
+  /** True if the core has a command that may still come back to be submitted again. */
+  get hasResubmittable(): boolean {
+    return this.#slots.some((request) => request?.resubmittable !== undefined);
+  }
+
+  /** Assigns a sequence to each of the last `count` commands of `request`. Returns the first one. */
+  add(request: RequestState, count = request.count): number {
     const first = this.#nextSequence;
-    request.firstSequence = first;
-    for (let i = 0; i < request.count; i++) this.#slots.push(request);
-    this.#nextSequence += request.count;
+    request.firstSequence = first - (request.count - count);
+    for (let i = 0; i < count; i++) this.#slots.push(request);
+    this.#nextSequence += count;
     if (request.notifyCommit) this.#notifyBefore = this.#nextSequence;
     if (request.deadlineMs < this.#earliestMs) this.#earliestMs = request.deadlineMs;
     return first;
@@ -77,19 +87,30 @@ export class PendingProposals {
     const request = this.#take(sequence);
     if (request === undefined) return;
     this.answered += 1;
+    if (request.awaitsTransfer) this.lastOrdered = sequence;
     request.arrive(sequence - request.firstSequence, index, result);
   }
 
-  /** Ends commands that were certainly not appended. */
-  drop(firstSequence: number, count: number, error: OpError): void {
-    const commands = new Map<RequestState, number>();
+  /** Ends commands that were certainly not appended, unless `keep` takes them over. */
+  drop(firstSequence: number, count: number, error: OpError, keep?: Keep): void {
+    const commands = new Map<RequestState, { readonly sequence: number; count: number }>();
     // The range may begin long before the first open command. Only check those that can be open.
     const end = Math.min(firstSequence + count, this.#nextSequence);
     for (let sequence = Math.max(firstSequence, this.#firstSequence); sequence < end; sequence++) {
       const request = this.#take(sequence);
-      if (request !== undefined) commands.set(request, (commands.get(request) ?? 0) + 1);
+      if (request === undefined) continue;
+      const dropped = commands.get(request);
+      if (dropped === undefined) commands.set(request, { sequence, count: 1 });
+      else dropped.count += 1;
     }
-    for (const [request, dropped] of commands) request.drop(dropped, error);
+    for (const [request, dropped] of commands) {
+      if (keep?.(request, dropped.sequence, dropped.count) !== true) request.drop(dropped.count, error);
+    }
+  }
+
+  /** Frees the slots of commands that are not passed to the core. Their request stays as it is. */
+  withdraw(firstSequence: number, count: number): void {
+    for (let i = 0; i < count; i++) this.#take(firstSequence + i);
   }
 
   /** Called when the client session refuses the command. */
@@ -244,11 +265,15 @@ export class PendingReads {
     this.#waiting = pushed(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 
-  drop(sequence: number, error: OpError): void {
+  /** Fails the reads of the batch. With `isLeaderChange`, those that await transfers are queued again. */
+  drop(sequence: number, error: OpError, isLeaderChange = false): void {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
     this.#forget(sequence);
-    this.#failEach(batch.requests, "dropped", error);
+    const failed: RequestState[] = [];
+    for (const request of batch.requests)
+      (isLeaderChange && request.awaitsTransfer ? this.#queue : failed).push(request);
+    this.#failEach(failed, "dropped", error);
   }
 
   /** After the last batch, `clear` also frees the memory of the map. */

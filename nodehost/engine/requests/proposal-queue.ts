@@ -8,21 +8,12 @@
 import type { OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type BlockBody, type BlockBuilder, type EntrySession, EntryType } from "../../../shared/raft/block.js";
+import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/raft/block.js";
 import { compressBody } from "../../../shared/raft/compressed-block.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { compress, witnessError } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
-import type { RequestState } from "./requests.js";
-
-export interface QueuedProposal {
-  readonly request: RequestState;
-  readonly type: EntryType;
-  readonly firstSequence: number;
-  readonly commands: readonly Uint8Array[];
-  /** Only allowed with a single command. */
-  readonly session?: EntrySession | undefined;
-}
+import type { QueuedProposal } from "./requests.js";
 
 /** A witness applies only membership changes, so it would never learn the outcome of any other proposal. */
 export function witnessRefusal(config: FullReplicaConfig, type: EntryType): OpError | undefined {
@@ -77,8 +68,15 @@ export class ProposalQueue {
     this.#bytes = 0;
   }
 
-  /** Packs all queued proposals into blocks and passes them to `propose`. Skips requests that have already ended. */
-  pack(keyOf: (sequence: number) => RequestKey, propose: (body: BlockBody) => void): void {
+  /**
+   * Packs all queued proposals into blocks and passes them to `propose`. Skips requests that have already ended, and
+   * those for which `admit` returns false.
+   */
+  pack(
+    keyOf: (sequence: number) => RequestKey,
+    propose: (body: BlockBody) => void,
+    admit?: (proposal: QueuedProposal) => boolean,
+  ): void {
     if (this.#queue.length === 0) return;
     const queue = this.#queue;
     this.clear();
@@ -86,8 +84,9 @@ export class ProposalQueue {
     const flush = (): void => {
       if (builder.count > 0) propose(this.#form(builder.finish()));
     };
-    for (const { request, type, firstSequence, commands, session } of queue) {
-      if (request.settled) {
+    for (const proposal of queue) {
+      const { request, type, firstSequence, commands, session } = proposal;
+      if (request.settled || admit?.(proposal) === false) {
         flush();
         continue;
       }

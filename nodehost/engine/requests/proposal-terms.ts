@@ -39,6 +39,16 @@ export class ProposalTerms {
     else this.#terms = pushed(this.#terms, { term, end });
   }
 
+  /** The term in which the proposal was passed to the core; undefined if that is no longer known. */
+  termOf(sequence: number): Term | undefined {
+    return sequence < this.#from ? undefined : this.#terms.find(({ end }) => sequence < end)?.term;
+  }
+
+  /** True if proposals from before `term` may still turn out to be lost. */
+  hasUnresolvedBefore(term: Term): boolean {
+    return (this.#terms[0]?.term ?? term) < term;
+  }
+
   /**
    * An entry of `term` was applied. Returns the proposals of earlier terms, which are lost unless they were applied.
    */

@@ -2,7 +2,13 @@
  * Holds this replica's open requests, passes them to the Raft core, and completes them from the core's output:
  * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
- * Invariant: only request keys with this replica id and this incarnation count as the replica's own.
+ * Requests of embedded callers outlast a leader transfer: they wait here, and go to the next leader. Remote callers and
+ * the object layer retry by themselves, so their requests are dropped.
+ *
+ * Invariants:
+ * - Only request keys with this replica id and this incarnation count as the replica's own.
+ * - A proposal is submitted again only if it was certainly not appended, and never after a later one.
+ * - A proposal with a `leaderTerm` reaches the core at most once, and only while this replica leads in that term.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -23,14 +29,21 @@ import { LeaderRequests } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { formOf, ProposalQueue } from "./proposal-queue.js";
 import { ProposalTerms } from "./proposal-terms.js";
-import { dropError } from "./requests.js";
+import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
+import { WaitingProposals } from "./waiting-proposals.js";
+
+/** Waiting requests are checked in every step of the replica, and otherwise this often per election timeout. */
+const CHECKS_PER_ELECTION_TIMEOUT = 10;
 
 export interface RequestOwner {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly config: Pick<FullReplicaConfig, "entryCompression">;
   readonly electionTimeoutMs: number;
-  readonly raft: Pick<RaftCore, "propose" | "readIndex" | "term" | "membership">;
+  readonly raft: Pick<
+    RaftCore,
+    "propose" | "readIndex" | "role" | "term" | "leaderId" | "membership" | "isChangingLeader"
+  >;
   readonly waiting: string;
   readonly trouble?: ApplyTrouble | undefined;
 }
@@ -73,6 +86,13 @@ export class RequestTracker implements RequestCounts {
   readonly #admission: Admission;
   readonly #handed: ProposalTerms;
   #waitedMs = 0;
+  /** Undefined until a proposal meets a leader transfer. */
+  #waiting: WaitingProposals | undefined;
+  /** True while queued reads wait for the next leader. */
+  #areReadsWaiting = false;
+  /** The term in which a transferring leader last refused a forwarded proposal, and the latest end of that transfer. */
+  #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
+  #nextCheckMs: TimeMs = 0;
 
   constructor(owner: RequestOwner, ports: TrackerPorts, counts: RequestCounts, meter: OverloadMeter) {
     const { nextSequence } = counts;
@@ -102,12 +122,35 @@ export class RequestTracker implements RequestCounts {
 
   /** True if no request is open. */
   get idle(): boolean {
-    return this.proposals.size === 0 && this.reads.size === 0 && !this.queue.waits && this.leading.idle;
+    const hasProposals = this.proposals.size > 0 || this.queue.waits || this.#waitingCount > 0;
+    return !hasProposals && this.reads.size === 0 && this.leading.idle;
+  }
+
+  /** True while requests wait for the end of a leader transfer. The replica must then call `resume` in its steps. */
+  get isWaiting(): boolean {
+    return this.#areReadsWaiting || this.#waitingCount > 0;
+  }
+
+  get #waitingCount(): number {
+    return this.#waiting?.count ?? 0;
   }
 
   /** Time at which a request may next expire. */
   get deadlineMs(): TimeMs {
-    return Math.min(this.proposals.deadlineMs, this.reads.deadlineMs);
+    const deadlineMs = Math.min(this.proposals.deadlineMs, this.reads.deadlineMs);
+    if (!this.isWaiting) return deadlineMs;
+    return Math.min(deadlineMs, this.#nextCheckMs, this.#waiting?.deadlineMs ?? deadlineMs);
+  }
+
+  expireProposals(nowMs: TimeMs): void {
+    this.proposals.expire(nowMs);
+    this.#waiting?.expire(nowMs);
+  }
+
+  /** Ends the proposals that wait for a leader transfer. Unlike the other open ones, they are known to have no effect. */
+  dropWaiting(error: OpError): void {
+    this.#areReadsWaiting = false;
+    this.#waiting?.dropAll(error);
   }
 
   terminateAll(error: OpError): void {
@@ -147,7 +190,10 @@ export class RequestTracker implements RequestCounts {
 
   /** The error if these commands could not be answered in time, or undefined. */
   overload(commands: readonly Uint8Array[]): OpError | undefined {
-    const refusal = this.#admission.refusal(commands, this.queue.bytes);
+    if (this.#waitingCount > 0 && this.#waitingCount + commands.length > LIMITS.pendingRequestsMax) {
+      return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount} commands wait for a leader transfer`);
+    }
+    const refusal = this.#admission.refusal(commands, this.queue.bytes + (this.#waiting?.bytes ?? 0));
     // The rejections of a stalled or slow replica are no overload: the masters must replace it.
     if (refusal !== undefined && this.#owner.trouble === undefined)
       this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
@@ -185,13 +231,103 @@ export class RequestTracker implements RequestCounts {
     return new OpError("DL_ERR_SHARD_NOT_READY", `replica ${replicaId} has no data yet`);
   }
 
-  /** Passes all queued proposals to the core. */
+  /** Passes all queued proposals to the core, except those that must wait for a leader transfer. */
   proposeAll(nowMs: TimeMs): void {
     this.#admission.look(nowMs);
+    this.#pack(this.#waitingCount > 0 || this.#mustWait(nowMs), nowMs);
+  }
+
+  #pack(mustWait: boolean, nowMs: TimeMs): void {
     this.queue.pack(
       (sequence) => this.key(sequence),
       (body) => this.#propose(body, nowMs),
+      (proposal) => this.#admit(proposal, mustWait),
     );
+  }
+
+  /** The last check before the core gets a proposal. */
+  #admit(proposal: QueuedProposal, mustWait: boolean): boolean {
+    const { request, firstSequence, commands } = proposal;
+    const { raft } = this.#owner;
+    const { leaderTerm } = request;
+    if (leaderTerm !== 0 && (raft.role !== "leader" || raft.term !== leaderTerm)) {
+      this.proposals.withdraw(firstSequence, commands.length);
+      request.fail("rejected", new OpError("DL_ERR_NOT_LEADER", `the leadership of term ${leaderTerm} has ended`));
+      return false;
+    }
+    if (!request.awaitsTransfer) return true;
+    if (mustWait) {
+      this.proposals.withdraw(firstSequence, commands.length);
+      this.#wait(proposal, firstSequence, commands.length);
+      return false;
+    }
+    if (leaderTerm === 0) request.resubmittable = proposal;
+    return true;
+  }
+
+  #wait(proposal: QueuedProposal, sequence: number, count: number): void {
+    this.#waiting ??= new WaitingProposals();
+    this.#waiting.add(proposal, sequence, count);
+  }
+
+  /** True if a new proposal would meet a leader transfer, or could overtake one that will be submitted again. */
+  #mustWait(nowMs: TimeMs): boolean {
+    const { raft } = this.#owner;
+    if (raft.isChangingLeader(nowMs)) return true;
+    return raft.leaderId !== 0 && this.#handed.hasUnresolvedBefore(raft.term) && this.proposals.hasResubmittable;
+  }
+
+  /** Submits the waiting requests if the transfer has ended. If it has left no leader, the core drops them. */
+  resume(nowMs: TimeMs): void {
+    const { raft, electionTimeoutMs } = this.#owner;
+    this.#nextCheckMs = nowMs + electionTimeoutMs / CHECKS_PER_ELECTION_TIMEOUT;
+    if (this.#areReadsWaiting && !this.#isElectingSuccessor(nowMs)) {
+      this.#areReadsWaiting = false;
+      this.askRead(nowMs);
+    }
+    if (this.#waiting === undefined || this.#waiting.count === 0 || !this.#mayResubmit(nowMs)) return;
+    for (const { proposal, sequence, count } of this.#waiting.takeAll()) {
+      const { request } = proposal;
+      // A transfer that was abandoned between two forwarded proposals has refused only the first. Keeping the order
+      // matters more than this call: a barrier promises that nothing from before it is applied later.
+      const isOvertaken = sequence < this.proposals.lastOrdered;
+      // The rest of a batch may follow only if its first commands are known to be applied; see `skipped`.
+      const mayHaveGap = count < request.count && request.resubmittable === undefined;
+      if (isOvertaken || mayHaveGap) request.drop(count, dropError("leaderChanged"));
+      else if (raft.leaderId === 0) this.#dropLeaderless(request, count);
+      else {
+        const firstSequence = this.proposals.add(request, count);
+        this.queue.add({ ...proposal, firstSequence, commands: proposal.commands.slice(-count) });
+      }
+    }
+    this.#pack(false, nowMs);
+  }
+
+  #dropLeaderless(request: RequestState, count: number): void {
+    this.droppedProposals += count;
+    request.drop(count, dropError("noLeader", this.#owner.waiting));
+  }
+
+  #mayResubmit(nowMs: TimeMs): boolean {
+    const { raft } = this.#owner;
+    if (raft.isChangingLeader(nowMs)) return false;
+    if (raft.leaderId === 0) return true;
+    // A follower is not told when its leader abandons a transfer, but no transfer outlasts an election timeout.
+    if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
+    // The proposals in flight may still come back, and some of them are older than those that wait.
+    return !this.proposals.hasResubmittable;
+  }
+
+  #isElectingSuccessor(nowMs: TimeMs): boolean {
+    const { raft } = this.#owner;
+    return raft.leaderId === 0 && raft.isChangingLeader(nowMs);
+  }
+
+  /** Lets commands that were certainly not appended wait for the next leader, if their request allows that. */
+  #keep(request: RequestState, sequence: number, count: number): boolean {
+    if (request.resubmittable === undefined) return false;
+    this.#wait(request.resubmittable, sequence, count);
+    return true;
   }
 
   #propose(body: BlockBody, nowMs: TimeMs): void {
@@ -226,12 +362,15 @@ export class RequestTracker implements RequestCounts {
   /** An entry of `term` was applied, and with it all earlier entries. */
   applied(term: Term): void {
     const lost = this.#handed.applied(term);
-    if (lost !== undefined) this.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"));
+    if (lost === undefined) return;
+    this.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"), (...kept) => this.#keep(...kept));
   }
 
   /** A snapshot replaced entries that were not applied here. */
   skipped(): void {
     this.#handed.skipped();
+    // Their outcome may never be known, so later proposals must not wait for it.
+    for (const request of this.proposals.open()) request.resubmittable = undefined;
   }
 
   confirm(states: readonly ReadState[], applied: Index): void {
@@ -248,8 +387,18 @@ export class RequestTracker implements RequestCounts {
     const { proposals, reads } = this;
     this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
     const error = dropError(reason, reason === "noLeader" ? this.#owner.waiting : "");
-    if (kind === "readIndex") reads.drop(firstKey.sequence, error);
-    else proposals.drop(firstKey.sequence, count, error);
+    const nowMs = this.#ports.env.now();
+    if (kind === "readIndex") {
+      const isLeaderChange = reason === "leaderChanged" || (reason === "noLeader" && this.#isElectingSuccessor(nowMs));
+      reads.drop(firstKey.sequence, error, isLeaderChange);
+      if (isLeaderChange && reads.queued > 0) this.#areReadsWaiting = true;
+    } else if (reason === "transferring" || reason === "leaderChanged") {
+      // A refusal can arrive after the next leader is known. Only one of the current term says anything about it.
+      const term = this.#handed.termOf(firstKey.sequence);
+      if (term === this.#owner.raft.term && this.#owner.raft.role !== "leader")
+        this.#remoteTransfer = { term, endMs: nowMs + this.#owner.electionTimeoutMs };
+      proposals.drop(firstKey.sequence, count, error, (...kept) => this.#keep(...kept));
+    } else proposals.drop(firstKey.sequence, count, error);
   }
 }
 

@@ -4,6 +4,7 @@
  * needs none per entry.
  */
 import { OpError, type Outcome } from "../../../shared/errors.js";
+import type { EntrySession, EntryType } from "../../../shared/raft/block.js";
 import type { Index, ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
 import type { DropReason } from "../../raft/types.js";
 import type { Result } from "../../rsm/state-machine.js";
@@ -38,6 +39,16 @@ export type RequestKind =
   | "logQuery"
   | "compaction";
 
+/** The commands of one request, on their way to the Raft core. */
+export interface QueuedProposal {
+  readonly request: RequestState;
+  readonly type: EntryType;
+  readonly firstSequence: number;
+  readonly commands: readonly Uint8Array[];
+  /** Only allowed with a single command. */
+  readonly session?: EntrySession | undefined;
+}
+
 type Listener = (result: RequestResult) => void;
 
 /** Handle of one request. `completed` and `committed` never reject. */
@@ -62,6 +73,12 @@ export class RequestState {
   notifyCommit = false;
   /** @internal The caller can turn to another host, so a stalled replica does not keep it waiting. */
   isRemote = false;
+  /** @internal The request waits for the end of a leader transfer instead of failing. */
+  awaitsTransfer = false;
+  /** @internal The proposal is appended only by this replica, as the leader of this term. 0 allows any leader. */
+  leaderTerm: Term = 0;
+  /** @internal Kept while the request is open, if it may have to be submitted again. */
+  resubmittable: QueuedProposal | undefined;
   /** @internal See `ProposalOptions`. */
   onlyDeletes = false;
   /** @internal Set if the promises of a refused request resolve only then (api/refusal-pace.ts). */
@@ -156,6 +173,7 @@ export class RequestState {
   settle(result: RequestResult): boolean {
     if (this.#outcome !== undefined) return false;
     this.#outcome = result;
+    this.resubmittable = undefined;
     const waiting = this.#waiting;
     this.#waiting = undefined;
     if (typeof waiting === "function") callGuarded(waiting, result);

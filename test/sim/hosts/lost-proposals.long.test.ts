@@ -11,7 +11,7 @@ import { KV, SHARD, SimCluster } from "./sim-cluster.js";
 const RTT_MS = 20;
 const ELECTION_MS = 10 * RTT_MS;
 
-test("proposals that a dead leader never received are refused by its successor, and can be repeated", async () => {
+test("remote proposals that a dead leader never received are refused by its successor, and can be repeated", async () => {
   const cluster = await SimCluster.open({ seed: 9, rttMs: RTT_MS }, 3);
   const { world, env } = cluster;
   const leader = await cluster.leader();
@@ -20,7 +20,9 @@ test("proposals that a dead leader never received are refused by its successor, 
   const follower = (leader + 1) % 3;
   const command = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("2") });
   const startMs = env.now();
-  const request = cluster.host(follower).propose(noOpSession(SHARD), command, { timeoutMs: 100 * ELECTION_MS });
+  const request = cluster
+    .host(follower)
+    .propose(noOpSession(SHARD), command, { timeoutMs: 100 * ELECTION_MS, isRemote: true });
   const { code, error } = await world.until(request.completed);
   assert.deepEqual(
     [code, error?.code, error?.outcome, error?.retryable],

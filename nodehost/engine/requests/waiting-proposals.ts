@@ -1,0 +1,94 @@
+/**
+ * The proposals of embedded callers that wait for the end of a leader transfer. Some have not been passed to the Raft
+ * core yet, and others came back from it.
+ *
+ * Invariants:
+ * - The commands here are in no log, and never will be under their former sequences. Submitting them again cannot apply
+ *   them twice.
+ * - Proposals leave in the order in which they were made.
+ */
+import type { OpError } from "../../../shared/errors.js";
+import type { TimeMs } from "../../../shared/types/ids.js";
+import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
+
+export interface WaitingProposal {
+  readonly proposal: QueuedProposal;
+  /** The sequence that the first waiting command had. */
+  sequence: number;
+  /** Number of waiting commands. A batch that spans several blocks may have been appended in part. */
+  count: number;
+}
+
+export class WaitingProposals {
+  readonly #waiting = new Map<RequestState, WaitingProposal>();
+  #count = 0;
+  #bytes = 0;
+  #deadlineMs: TimeMs = Number.POSITIVE_INFINITY;
+
+  /** Number of waiting commands. */
+  get count(): number {
+    return this.#count;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Time at which `expire` next has something to do. */
+  get deadlineMs(): TimeMs {
+    return this.#deadlineMs;
+  }
+
+  /** Adds `count` commands of the proposal, the first of which had `sequence`. */
+  add(proposal: QueuedProposal, sequence: number, count: number): void {
+    const { request } = proposal;
+    let entry = this.#waiting.get(request);
+    if (entry === undefined) {
+      entry = { proposal, sequence, count: 0 };
+      this.#waiting.set(request, entry);
+      this.#bytes += sizeOf(proposal);
+      this.#deadlineMs = Math.min(this.#deadlineMs, request.deadlineMs);
+    }
+    entry.sequence = Math.min(entry.sequence, sequence);
+    entry.count += count;
+    this.#count += count;
+    // Canceling the request has no effect on the shard again.
+    if (entry.count === request.count) request.handedOver = false;
+  }
+
+  /** Removes all proposals, and returns those that are still open, oldest first. */
+  takeAll(): WaitingProposal[] {
+    const open = [...this.#waiting.values()].filter(({ proposal }) => !proposal.request.settled);
+    this.#waiting.clear();
+    this.#count = 0;
+    this.#bytes = 0;
+    this.#deadlineMs = Number.POSITIVE_INFINITY;
+    return open.sort((a, b) => a.sequence - b.sequence);
+  }
+
+  /** A proposal that times out here was not appended, so it ends as dropped and not with an unknown outcome. */
+  expire(nowMs: TimeMs): void {
+    if (nowMs < this.#deadlineMs) return;
+    this.#deadlineMs = Number.POSITIVE_INFINITY;
+    let error: OpError | undefined;
+    for (const [request, { proposal, count }] of this.#waiting) {
+      if (!request.settled && request.deadlineMs > nowMs) {
+        this.#deadlineMs = Math.min(this.#deadlineMs, request.deadlineMs);
+        continue;
+      }
+      this.#waiting.delete(request);
+      this.#count -= count;
+      this.#bytes -= sizeOf(proposal);
+      error ??= dropError("transferring");
+      request.drop(count, error);
+    }
+  }
+
+  dropAll(error: OpError): void {
+    for (const { proposal, count } of this.takeAll()) proposal.request.drop(count, error);
+  }
+}
+
+function sizeOf({ commands }: QueuedProposal): number {
+  return commands.reduce((sum, { length }) => sum + length, 0);
+}
