@@ -8,8 +8,8 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { DISCOVER_SUBJECT, rollCallSubject } from "../../shared/bus/subjects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/index.js";
-import { VirtualTime } from "../../test/kit/bus/virtual-time.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
+import { ManualClock } from "../../test/kit/manual-clock.js";
 import { MasterState } from "../db/index.js";
 import { ObservationImage } from "../detect/index.js";
 import { BootstrapGuard, type BootstrapGuardOptions } from "./bootstrap-guard.js";
@@ -18,7 +18,7 @@ const DEPLOYMENT = 7;
 const LISTEN_MS = 9_000;
 
 async function open(move?: BootstrapGuardOptions["move"]) {
-  const time = new VirtualTime(1);
+  const time = new ManualClock(1);
   const broker = new SimBroker({ env: time.env });
   const [bus, other] = [broker.createBus("a"), broker.createBus("b")];
   await time.run(0);

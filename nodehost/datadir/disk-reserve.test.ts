@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
 import type { ReserveState } from "../../shared/types/disk-state.js";
-import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
+import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { DiskReserve, startOnReserve } from "./disk-reserve.js";
 import { writeDurably } from "./host-dir.js";
@@ -13,7 +13,7 @@ const MIB = 1024 * 1024;
 /** A disk of 64 MiB, whose reserve is 4 MiB of free space and a file of 2 MiB. */
 class Host {
   readonly disk = new SimDisk();
-  readonly clock = new ManualEnv();
+  readonly clock = new ManualClock();
   /** Free space that the disk reports but that cannot be written, as under a quota. */
   hiddenBytes = 0;
   isLogFull = false;

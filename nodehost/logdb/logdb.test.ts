@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
 import { SimCheckpointDisk } from "../../test/kit/logdb/sim-checkpoint.js";
+import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
 import { logDbSuite } from "../testkit/logdb/suite.js";
@@ -45,7 +45,7 @@ logDbSuite("WAL + LMDB", async () => {
 logDbSuite("WAL on SimDisk", async () => {
   const files = new SimDisk();
   const checkpoints = new SimCheckpointDisk();
-  const { env } = new ManualEnv();
+  const { env } = new ManualClock();
   const open = () =>
     openWalLogDb({
       files,

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { ManualEnv } from "../../test/kit/logdb/manual-env.js";
+import { ManualClock } from "../../test/kit/manual-clock.js";
 import { settle } from "../testkit/logdb/support.js";
 import { Watch } from "./wal-watch.js";
 
 const DEADLINE_MS = 10_000;
 
 function watched() {
-  const clock = new ManualEnv();
+  const clock = new ManualClock();
   const overdue: string[] = [];
   return { clock, overdue, watch: new Watch(clock.env, DEADLINE_MS, (what) => overdue.push(what)) };
 }
@@ -58,7 +58,7 @@ test("a hanging write times out, even in a process that stalls repeatedly", () =
 test("rounding never arms a timer of 0 ms, and a hanging write times out", () => {
   for (let deadlineMs = 2_100; deadlineMs < 2_110; deadlineMs++) {
     for (let earlier = 0; earlier < 40; earlier++) {
-      const clock = new ManualEnv();
+      const clock = new ManualClock();
       const { timers } = clock.env;
       const after: typeof timers.after = (delayMs, call) => {
         assert.ok(delayMs >= 1, `a timer of ${delayMs} ms: deadline ${deadlineMs} ms, ${earlier} earlier writes`);

@@ -15,7 +15,7 @@ import {
   closeRaw,
   frameOf,
   greetAs,
-  HandClock,
+  manualTime,
   rawServer,
   TcpHarness,
   withCluster,
@@ -74,7 +74,7 @@ test("an unexpected frame during the handshake breaks the connection", async () 
 });
 
 test("a connection without a hello is closed after the timeout", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const b = await c.host({ host: 2 });
     const socket = connect(parseAddress(b.address));
@@ -119,7 +119,7 @@ test("connections and streams release everything", async () => {
 });
 
 test("half-open: a peer that never answers is unreachable after the connect timeout", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   const silent = await rawServer(() => {});
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
@@ -166,7 +166,7 @@ async function connectedTo(
 }
 
 test("P54: a peer that does not read fills its buffer, then loses messages, then the connection", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const { a, raw } = await connectedTo(c, true);
     const padding = Array.from({ length: 20_000 }, (_, i) => numbered(i));
@@ -189,7 +189,7 @@ test("P54: a peer that does not read fills its buffer, then loses messages, then
 });
 
 test("a path that silently drops packets is detected: unacknowledged bytes break the connection", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const { a, raw } = await connectedTo(c, false);
     clock.advance(5000);
@@ -207,7 +207,7 @@ test("a path that silently drops packets is detected: unacknowledged bytes break
 });
 
 test("a live peer acknowledges, so that idle periods never break a connection", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -233,7 +233,7 @@ async function localReads(): Promise<void> {
 }
 
 test("the round trip is measured without the delay of other acknowledgements", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -247,7 +247,7 @@ test("the round trip is measured without the delay of other acknowledgements", a
 });
 
 test("a snapshot stream that stalls ends with an error on both sides", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -278,7 +278,7 @@ test("a snapshot stream that stalls ends with an error on both sides", async () 
 });
 
 test("a receiver with a slow disk delays the sender without an error", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -331,7 +331,7 @@ test("an advertised address replaces the bound one; 0.0.0.0 is not an address fo
 });
 
 test("a message that may wait is sent with the next one, after a few milliseconds, or at close", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const [a, b] = [await c.host({ host: 1 }), await c.host({ host: 2 })];
     const hold = (n: number): void => {

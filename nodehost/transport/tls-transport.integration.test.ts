@@ -8,7 +8,7 @@ import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { type CertificateFiles, openCertificates } from "../../shared/tls/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
-import { closeOf, HandClock, TcpHarness } from "../../test/kit/transport/tcp-kit.js";
+import { closeOf, manualTime, TcpHarness } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { transportSuite } from "../testkit/transport/suite.js";
 import { numbered, sampleHeader } from "../testkit/transport/suite-kit.js";
@@ -144,7 +144,7 @@ test("a removed CA ends the open connections of hosts with its certificates", as
 });
 
 test("an expired certificate ends the connections of its host, in both directions, and prevents new ones", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   let aheadMs = 0;
   const ending: Env = { ...clock.env, wallClockMs: () => Date.now() + aheadMs };
   const short: TransportTls = {
@@ -174,7 +174,7 @@ test("an expired certificate ends the connections of its host, in both direction
 });
 
 test("a silent or invalid client of a host with TLS is disconnected, and others are served", async () => {
-  const clock = new HandClock();
+  const clock = manualTime();
   const quiet = async (c: Cluster, a: TestHost, b: TestHost): Promise<void> => {
     for (const garbage of [undefined, "GET / HTTP/1.1\r\n\r\n", `\x16\x03\x01\x00\x05${"x".repeat(99)}`]) {
       const socket = connect(parseAddress(b.address));

@@ -1,7 +1,7 @@
 /** A project of a user in a temporary directory, with this package linked into it. */
 import { mkdirSync, realpathSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { ROOT } from "../repo/scan.js";
+import { ROOT } from "./end-to-end.js";
 import { tempDir } from "./temp.js";
 
 /** Contents by path. An object is written as JSON. */

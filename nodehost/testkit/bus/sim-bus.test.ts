@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import type { Bus } from "../../../shared/bus/port.js";
 import { isOpError } from "../../../shared/errors.js";
-import { VirtualTime } from "../../../test/kit/bus/virtual-time.js";
+import { ManualClock } from "../../../test/kit/manual-clock.js";
 import { SimBroker, type SimBrokerOptions } from "./sim-bus.js";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const text = (payload: Uint8Array): string => new TextDecoder().decode(payload);
 
 async function world(options: Omit<SimBrokerOptions, "env"> = {}, seed = 1) {
-  const time = new VirtualTime(seed);
+  const time = new ManualClock(seed);
   const broker = new SimBroker({ env: time.env, ...options });
   const [a, b] = [broker.createBus("a"), broker.createBus("b")];
   await time.run(0);
@@ -194,7 +194,7 @@ describe("simulated bus", () => {
   });
 
   it("reconnections are spread, and a name is free again after close", async () => {
-    const time = new VirtualTime(3);
+    const time = new ManualClock(3);
     const broker = new SimBroker({ env: time.env });
     const buses = Array.from({ length: 20 }, (_, at) => broker.createBus(String(at)));
     await time.run(0);

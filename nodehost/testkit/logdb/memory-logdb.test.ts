@@ -1,7 +1,7 @@
 /** Crashes and faults of the LogDb in memory. The conformance suite runs in logdb.test.ts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ManualEnv } from "../../../test/kit/logdb/manual-env.js";
+import { ManualClock } from "../../../test/kit/manual-clock.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
 import { BOOTSTRAP, hard, makeBlock, settle } from "./support.js";
@@ -12,7 +12,7 @@ const SECOND: LogUpdate = { ...KEY, blocks: [makeBlock(1, 2, 1)], hardState: har
 
 test("P08: a crash keeps acknowledged writes; those in progress vanish and never settle", async () => {
   const store = new MemoryLogStore();
-  const clock = new ManualEnv();
+  const clock = new ManualClock();
   const db = createMemoryLogDb({ store, env: clock.env, latencyMs: () => 5 });
   const first = db.append([FIRST]);
   clock.advance(5);
@@ -37,7 +37,7 @@ test("P08: a crash keeps acknowledged writes; those in progress vanish and never
 
 test("a full disk refuses one append; a failed or stuck one stops the log", async () => {
   for (const fault of ["broken", "stuck"] as const) {
-    const clock = new ManualEnv();
+    const clock = new ManualClock();
     const fatal: Error[] = [];
     let next: "full" | "broken" | "stuck" | undefined;
     const onFatal = (error: Error) => fatal.push(error);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import { virtualEnv } from "../../../test/kit/transport/virtual-env.js";
+import { ManualClock } from "../../../test/kit/manual-clock.js";
 import { SimNetwork } from "./sim-network.js";
 import type { SimKnobs } from "./sim-world.js";
 import { transportSuite } from "./suite.js";
@@ -10,12 +10,12 @@ import { numbered } from "./suite-kit.js";
 import { Cluster, type TransportHarness } from "./test-cluster.js";
 
 class SimHarness implements TransportHarness {
-  readonly env = virtualEnv(1);
+  readonly env = ManualClock.automaticEnv(1);
   readonly network: SimNetwork;
   hash = 0;
 
   constructor(knobs: Partial<SimKnobs> = {}, seed = 1) {
-    this.env = virtualEnv(seed);
+    this.env = ManualClock.automaticEnv(seed);
     const onDelivery = (from: string, to: string, bytes: Uint8Array): void => {
       this.hash = crc32(Buffer.from(`${from}>${to}@${this.env.now()}`), crc32(bytes, this.hash));
     };

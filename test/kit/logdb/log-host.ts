@@ -19,7 +19,7 @@ import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { BOOTSTRAP, generator, hard, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
-import { ManualEnv } from "./manual-env.js";
+import { ManualClock } from "../manual-clock.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 
 /** Space for about a dozen small frames. */
@@ -33,7 +33,7 @@ export class Host {
   readonly disk: SimDisk;
   readonly checkpoints = new SimCheckpointDisk();
   readonly fatal: FatalStorageError[] = [];
-  clock = new ManualEnv();
+  clock = new ManualClock();
 
   constructor(disk = new SimDisk()) {
     this.disk = disk;
@@ -58,7 +58,7 @@ export class Host {
     const random = generator(seed);
     this.disk.crash(random);
     this.checkpoints.crash(random);
-    this.clock = new ManualEnv();
+    this.clock = new ManualClock();
   }
 
   used(): { readonly id: number; readonly generation: number; readonly length: number }[] {

@@ -7,13 +7,13 @@
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { ManualEnv } from "./manual-env.js";
+import { ManualClock } from "../manual-clock.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 
 export class Machine {
   readonly disk = new SimDisk();
   readonly checkpoints = new SimCheckpointDisk();
-  #clock = new ManualEnv();
+  #clock = new ManualClock();
   #onStop: () => void = () => undefined;
   /** Resolves when the machine has stopped; never without `stopAfter`. */
   stopped: Promise<void> = new Promise(() => {});
@@ -45,14 +45,14 @@ export class Machine {
   kill(random: () => number): void {
     this.disk.kill();
     this.checkpoints.crash(random);
-    this.#clock = new ManualEnv();
+    this.#clock = new ManualClock();
   }
 
   /** Simulates a power loss. */
   crash(random: () => number): void {
     this.disk.crash(random);
     this.checkpoints.crash(random);
-    this.#clock = new ManualEnv();
+    this.#clock = new ManualClock();
   }
 
   open(): Promise<WalLogDb> {

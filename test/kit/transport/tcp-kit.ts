@@ -11,8 +11,9 @@ import { createTcpTransport, type TcpTransport } from "../../../nodehost/transpo
 import { connectTo, type TransportTls } from "../../../nodehost/transport/tls-link.js";
 import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import type { Env, TimerHandle } from "../../../shared/env/env.js";
+import type { Env } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
+import { ManualClock } from "../manual-clock.js";
 
 export class TcpHarness implements TransportHarness {
   readonly env: Env;
@@ -94,42 +95,13 @@ export async function closeRaw(raw: { server: Server; sockets: Socket[] }): Prom
 }
 
 /** A real Env whose clock and timers advance only when the test says so. Only `soon` uses real time. */
-export class HandClock {
-  readonly env: Env;
-  #now = 1000;
-  #timers: { at: number; readonly everyMs: number; readonly call: () => void }[] = [];
-
-  constructor() {
-    const real = createRealEnv();
-    const add = (everyMs: number, delayMs: number, call: () => void): TimerHandle => {
-      const timer = { at: this.#now + delayMs, everyMs, call };
-      this.#timers.push(timer);
-      return {
-        cancel: () => {
-          this.#timers = this.#timers.filter((t) => t !== timer);
-        },
-      };
-    };
-    this.env = {
-      ...real,
-      now: () => this.#now,
-      timers: {
-        after: (delayMs, call) => add(0, delayMs, call),
-        every: (intervalMs, call) => add(intervalMs, intervalMs, call),
-        soon: real.timers.soon,
-      },
-    };
-  }
-
-  advance(ms: number): void {
-    this.#now += ms;
-    for (const timer of [...this.#timers]) {
-      if (timer.at > this.#now || !this.#timers.includes(timer)) continue;
-      if (timer.everyMs > 0) timer.at = this.#now + timer.everyMs;
-      else this.#timers = this.#timers.filter((t) => t !== timer);
-      timer.call();
-    }
-  }
+export function manualTime(): { env: Env; advance(ms: number): void } {
+  const real = createRealEnv();
+  const clock = new ManualClock();
+  // A real clock never shows 0.
+  clock.advance(1000);
+  const timers = { ...clock.env.timers, soon: real.timers.soon };
+  return { env: { ...real, now: clock.env.now, timers }, advance: (ms) => clock.stall(ms) };
 }
 
 export async function withCluster(env: Env, body: (c: Cluster) => Promise<void>): Promise<void> {
