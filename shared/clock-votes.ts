@@ -1,22 +1,25 @@
 /**
- * How the clocks of several hosts make one time, for the masters and for the voters of a shard. Each machine has one
- * vote, the time is the median of the votes, and of two clocks the earlier counts. So the result is a time that most
- * machines have reached, and a minority cannot move it forward.
+ * Derives one time from the clocks of several hosts, for the masters and for the voters of a shard. Each machine has
+ * one vote, and the time is the median of the votes. With an even number, the earlier of the two middle clocks counts.
+ * So the result is a time that a majority of the machines have reached, and a minority cannot move it forward.
  */
 
 export interface ClockVote {
   /** See `machineOf`. */
   readonly machine: string;
-  /** The host's time minus the steady time of the process that counts. Undefined if the host was not heard. */
+  /**
+   * The host's time minus the monotonic time of the process that counts the votes. Undefined if the host has not
+   * reported.
+   */
   readonly offsetMs: number | undefined;
 }
 
-/** The range in which the median lies, whatever the clocks of the machines that were not heard show. */
+/** The range in which the median must lie, whatever the clocks of the machines that have not reported show. */
 export interface ClockRange {
   readonly machines: number;
-  /** The latest time that most machines have reached. -Infinity unless most were heard. */
+  /** The latest time that a majority of the machines have reached. -Infinity until a majority has reported. */
   readonly fromMs: number;
-  /** Equal to `fromMs` if all machines were heard. Can be Infinity. */
+  /** Equal to `fromMs` if all machines have reported. Can be Infinity. */
   readonly toMs: number;
 }
 

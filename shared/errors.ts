@@ -305,7 +305,7 @@ const ERROR_REASONS = [
   "unknownOperation",
   /** A command was watched, or called without a call id. */
   "isCommand",
-  /** The arguments do not fit their schemas. The message holds nothing private, so a browser may see it. */
+  /** The arguments do not fit their schemas. The message holds nothing private, so a browser client may see it. */
   "schemaMismatch",
   /** The call's latest time has passed on the shard, or is too far ahead. See `lateMs`. */
   "deadline",
@@ -319,7 +319,7 @@ const ERROR_REASONS = [
   "overloaded",
 ] as const;
 
-/** Tells apart errors of one code that code must treat differently. @internal */
+/** Distinguishes errors with the same code that callers must handle differently. @internal */
 export type ErrorReason = (typeof ERROR_REASONS)[number];
 
 /** Checks a reason from a peer. A later version may have other reasons. @internal */
@@ -327,7 +327,7 @@ export function isErrorReason(text: string): text is ErrorReason {
   return (ERROR_REASONS as readonly string[]).includes(text);
 }
 
-/** What code may know of an error besides its code and outcome. The message is only for people. @internal */
+/** The machine-readable details of an error, besides its code and outcome. The message is only for people. @internal */
 export interface ErrorFields {
   readonly reason?: ErrorReason | undefined;
   /** With the reason `deadline`: the time of the shard minus the latest time of the call. */
@@ -374,7 +374,7 @@ export class OpError extends Error {
   }
 }
 
-/** The detail of this code names the argument and what is wrong with it, so the standard text would only delay that. */
+/** Messages with this code have no standard prefix, because their detail already names the argument and its problem. */
 const WITHOUT_PREFIX: ErrorCode = "DL_ERR_INVALID_ARGUMENT";
 
 function messageOf(code: ErrorCode, detail: string | undefined): string {
@@ -425,7 +425,7 @@ export class FatalStorageError extends Error {
   }
 }
 
-/** True for every OpError, whatever its code, also for one of another copy of this package. */
+/** True for every OpError, whatever its code, including one from another copy of this package. */
 export function isOpError(value: unknown): value is OpError {
   if (value instanceof OpError) return true;
   if (!isError(value) || value.name !== "OpError" || !("outcome" in value && "code" in value)) return false;

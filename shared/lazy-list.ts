@@ -1,9 +1,9 @@
 /**
- * Lists that take no memory while they are empty. With thousands of replicas, each one's own empty array is a cache
- * miss when it is checked, and a fresh one lives long enough to be copied by the garbage collector.
+ * Lists that take no memory while they are empty. With thousands of replicas, checking each replica's own empty array
+ * is a cache miss. A newly allocated array also lives long enough for the garbage collector to copy it.
  */
 
-/** The empty list. Not frozen, because loops that meet frozen and ordinary arrays are slower. */
+/** The empty list. Not frozen, because loops that see both frozen and ordinary arrays are slower. */
 export const NONE: readonly never[] = [];
 
 /** Returns the list with `item` at its end. Changes `list` unless it is empty, so the caller must own it. */

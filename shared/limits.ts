@@ -1,6 +1,6 @@
 /**
- * All limits of the system, with their units in their names. Exceeding one is an OpError before anything is appended,
- * never a growing buffer.
+ * Limits that several folders share, with their units in their names. Other limits are defined beside their code.
+ * Exceeding a limit causes an OpError before anything is appended, and never a growing buffer.
  */
 export const LIMITS = {
   /** Size of one command. */
@@ -35,9 +35,12 @@ export const LIMITS = {
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
-  /** Entries are moved only if the oldest segment has not lost any by itself during this time. */
+  /** Entries are moved only if no compaction has shrunk the oldest segment during this time. */
   logRelocatePatienceMs: 2_000,
-  /** Above this number of segments of needed entries, the largest logs are not kept for members that catch up. */
+  /**
+   * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
+   * catch up.
+   */
   logSegmentsPinned: 8,
   /**
    * Maximum number of segments of needed entries. Above it, the replicas with the most entries accept no proposals.
@@ -50,7 +53,9 @@ export const LIMITS = {
    * log below 1 GiB, or below twice the size of the needed entries.
    */
   logSegmentsBusy: 15,
-  /** The reserve of a disk: the free space at which objects may only delete, and a file that is given up then. */
+  /**
+   * The disk reserve: the free space below which objects may only delete, and the size of a file that is released then.
+   */
   diskReserveFreeBytesMax: 64 * 1024 * 1024,
   diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
@@ -66,7 +71,9 @@ export const LIMITS = {
   eventQueueMax: 4096,
   /** Events that are delivered to listeners between two turns. */
   eventsPerDelivery: 64,
-  /** Quiesced shards that are woken in one turn, so that the shards of a dead host do not all campaign at once. */
+  /**
+   * Quiesced shards that are woken in one turn, so that the shards of a dead host do not all campaign simultaneously.
+   */
   restWakesPerTurnMax: 256,
   /** Messages that wait for the next turn of one replica. */
   inboxMessagesMax: 4096,
@@ -80,7 +87,10 @@ export const LIMITS = {
   connectionCallBytesMin: 256 * 1024,
   /** HTTP/2 window of gRPC streams and connections. It is renewed when half is used, so half moves per round trip. */
   flowWindowBytes: 8 * 1024 * 1024,
-  /** Drumline's own state machines save a snapshot when the log since the last one is as large as their state, or this. */
+  /**
+   * Drumline's own state machines save a snapshot when the log since the last one is as large as their state, and at
+   * least this large.
+   */
   snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   snapshotStreamsOutMax: 4,
@@ -90,10 +100,11 @@ export const LIMITS = {
   snapshotFilesMax: 1024,
   snapshotFileMetadataBytesMax: 4096,
   /**
-   * Default for the snapshot bytes that a host may send per second, and the same for receiving. All streams together.
+   * Default limit for the snapshot bytes that a host sends per second over all streams. The same limit applies to
+   * receiving.
    */
   snapshotBytesPerSecond: 50_000_000,
-  /** For this long after its start a process gets leaderships only if no other can take them. */
+  /** For this long after its start, a process receives leaderships only if no other process can take them. */
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
@@ -115,7 +126,7 @@ export const LIMITS = {
   lmdbCopyBytesMax: 256 * 1024 * 1024,
   /** Default time between two checks of all data of a host. */
   dataCheckIntervalMs: 7 * 24 * 3_600_000,
-  /** Shortest such time. */
+  /** Minimum of that interval. */
   dataCheckIntervalMsMin: 1_000,
   /** Rate at which a check reads. */
   dataCheckBytesPerSecond: 100_000_000,
@@ -127,7 +138,10 @@ export const LIMITS = {
   objectQueryBytesMax: 4 * 1024 * 1024,
   /** Size of one row of a collection. */
   objectRowBytesMax: 1024 * 1024,
-  /** Size of everything that a command with rows writes. It shares an entry of 4 MiB with up to 512 KiB of others. */
+  /**
+   * Size of everything that a command with rows writes. It shares a log entry of 4 MiB with up to 512 KiB of other
+   * commands.
+   */
   objectOutcomeBytesMax: 3 * 1024 * 1024,
   /** Number and size of the rows that one `list` of a collection returns. */
   objectListRowsMax: 10_000,
@@ -158,10 +172,13 @@ export const LIMITS = {
   objectEffectPauseMsMax: 2_592_000_000,
   /** Size of the result of an effect. */
   objectResultBytesMax: 1024 * 1024,
-  /** Size of the unfinished effects of one object, and of a shard. Above the latter, the largest users are refused. */
+  /**
+   * Size of the unfinished effects of one object, and of a shard. Above the shard's limit, the objects that use the
+   * most are refused.
+   */
   objectEffectsBytesMax: 64 * 1024 * 1024,
   shardEffectsBytesMax: 128 * 1024 * 1024,
-  /** Default number of effects that run at once on a host, and of those with the same type and name. */
+  /** Default number of effects that run concurrently on a host: in total, and with the same type and name. */
   objectRunningEffects: 1024,
   objectRunningEffectsEach: 256,
   /** Time for which a host that stops lets its running effects finish. */
@@ -169,8 +186,8 @@ export const LIMITS = {
   /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
   objectHurriedTimersMax: 10_000,
   /**
-   * Effects that were given up without `failed`: how long a shard lists them, and their number and size. These decide what
-   * an entry does, so they must not change.
+   * For effects that were given up and have no `failed` handler: how long a shard lists them, and their maximum number
+   * and size. These values affect how entries are applied, so they must not change.
    */
   objectGivenUpMs: 7 * 86_400_000,
   shardGivenUpMax: 1000,
@@ -181,24 +198,26 @@ export const LIMITS = {
   objectCallsMax: 16_384,
   /** Calls of objects in one packed block of a call stream. */
   blockCallsMax: 256,
-  /** Longest time for which a backup holds back the messages of a keyspace, and what each shard adds to it. */
+  /** Maximum time for which a backup holds back the messages of a keyspace: a fixed part, plus a part per shard. */
   backupHoldMs: 30_000,
   backupHoldMsPerShard: 50,
   /** Size of the pieces in which a stored backup is read, and sent to a host. */
   backupPieceBytes: 1024 * 1024,
-  /** A download ends when its caller has taken nothing for this long, because no other backup can run meanwhile. */
+  /** A download is aborted when its caller has read nothing for this long, because it blocks all other backups. */
   backupStallMs: 300_000,
-  /** Size of the answers that a shard keeps for repeated calls. Above it, the largest users are refused. */
+  /** Size of the answers that a shard keeps for repeated calls. Above it, the callers that use the most are refused. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,
   /** Size of a shard's undelivered messages for one other shard, and of its received messages that wait to run. */
   objectMessagesBytesMax: 64 * 1024 * 1024,
-  /** Size of a shard's messages that have failed. Above it, the objects that have most of them take no more. */
+  /**
+   * Size of a shard's failed messages. Above it, the objects with the most failed messages accept no further messages.
+   */
   objectParkedBytesMax: 128 * 1024 * 1024,
   /** How far ahead a client may set `latestMs` of a call. Hosts accept twice this, to allow for clock skew. */
   objectCallLatestMs: 300_000,
-  /** If a command or query of an object runs longer, the host ends, because its event loop is blocked. */
+  /** If a command or query of an object runs longer, the host exits, because its event loop is blocked. */
   objectCommandMs: 10_000,
   /** If a write to the log takes longer, the host stops. */
   walWriteDeadlineMs: 10_000,

@@ -1,6 +1,6 @@
 /**
- * The named fields in the given order. Also for decoded messages: their types allow null, but a number, string, boolean
- * or list that was not sent has its default value.
+ * Returns the named fields, in the given order. The result's type excludes null, which suits decoded messages: their
+ * types allow null, but an unsent number, string, boolean or list has its default value.
  */
 export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Picked<T, K> {
   return Object.fromEntries(keys.map((key) => [key, value[key]])) as Picked<T, K>;

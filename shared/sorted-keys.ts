@@ -1,6 +1,6 @@
 /** A sorted set of strings, in chunks, so that a change moves only the keys of one chunk. No chunk is empty. */
 
-/** The keys from `from` up to, but without, `to`. */
+/** The keys from `from` (inclusive) to `to` (exclusive). */
 export interface KeyRange {
   readonly from?: string | undefined;
   readonly to?: string | undefined;
@@ -19,7 +19,7 @@ export class SortedKeys {
       this.#chunks.push([key]);
       return;
     }
-    // Keys often rise, as in a snapshot or a collection.
+    // Keys often arrive in ascending order, as in a snapshot or a collection.
     const at = last < key ? this.#chunks.length - 1 : this.#chunkOf(key);
     const chunk = this.#chunks[at] ?? [];
     if (last < key) chunk.push(key);
@@ -72,7 +72,9 @@ export class SortedKeys {
     }
   }
 
-  /** A key from about this part of the order, from 0 up to but without 1. Undefined if the set is empty. */
+  /**
+   * Returns a key at roughly this fraction of the sorted order, where 0 ≤ `part` < 1. Undefined if the set is empty.
+   */
   near(part: number): string | undefined {
     const place = part * this.#chunks.length;
     const chunk = this.#chunks[Math.floor(place)];
@@ -92,7 +94,7 @@ export class SortedKeys {
   }
 }
 
-/** Index of the first key that is not lower. */
+/** Index of the first key that is not less than `key`. */
 function placeOf(key: string, keys: readonly string[]): number {
   let low = 0;
   let high = keys.length;

@@ -1,4 +1,7 @@
-/** An async iterator whose owner keeps the items, and so decides which of them a slow reader gets. */
+/**
+ * An async iterator that has no queue of its own. Its owner keeps the items, and so decides which of them a slow reader
+ * gets.
+ */
 export class WaitingIterator<Item> implements AsyncIterator<Item> {
   readonly #take: (isEnded: boolean) => Item | undefined;
   readonly #leave: () => void;

@@ -34,7 +34,10 @@ function joinU64(low: number, high: number, at: number): number {
   return high === 0 ? low : high * TWO_32 + low;
 }
 
-/** These four work on the bytes themselves, because making a DataView costs more than reading a whole header. */
+/**
+ * This and the next three functions work directly on the bytes, because creating a DataView costs more than reading a
+ * whole header.
+ */
 export function u32At(bytes: Uint8Array, at: number): number {
   const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16);
   return (low | ((bytes[at + 3] as number) << 24)) >>> 0;

@@ -28,21 +28,21 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
   return ~c >>> 0;
 }
 
-/** As `crc32` of the bytes from `start` up to `end`, without making a view of them. */
+/** Like `crc32` for the bytes from `start` up to `end`, but without creating a view. */
 export function crc32OfRange(bytes: Uint8Array, start: number, end: number): number {
   let c = -1;
   for (let i = start; i < end; i++) c = (c >>> 8) ^ (table[(c ^ (bytes[i] as number)) & 0xff] as number);
   return ~c >>> 0;
 }
 
-/** As `crc32` of the text's bytes, without encoding it. Undefined unless the text is ASCII. */
+/** Like `crc32` for the string's bytes, but without encoding it. Undefined unless the string is ASCII. */
 export function crc32OfAscii(text: string): number | undefined {
   return crc32OfWords([text]);
 }
 
 const SPACE = 0x20;
 
-/** As `crc32OfAscii` of the words with a space between them, without joining them. */
+/** Like `crc32OfAscii` for the words joined by spaces, but without joining them. */
 export function crc32OfWords(words: readonly string[]): number | undefined {
   let c = -1;
   for (let at = 0; at < words.length; at++) {

@@ -1,4 +1,4 @@
-/** JSON as text: a reader that alters nothing silently, and escapes that keep JSON harmless where it is shown. */
+/** A JSON parser that never alters a value silently, and escapes that make JSON safe to display. */
 import { MalformedError } from "./bytes.js";
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
@@ -17,8 +17,8 @@ const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
 /**
- * Like `JSON.parse`, but refuses what that alters: a name that occurs twice in an object, and a number that would be
- * rounded. Throws a MalformedError that names the place.
+ * Like `JSON.parse`, but rejects input that `JSON.parse` would silently alter: a duplicate name in an object, or a
+ * number that would be rounded. Throws a MalformedError with the line and column.
  */
 export function parseJson(text: string, depthMax: number): unknown {
   const names = countNames(text, depthMax);
@@ -203,8 +203,9 @@ class JsonReader {
 }
 
 /**
- * True if the double is what the text says. An integer must be written back with the same digits, because it may be an
- * id. Other numbers may also have more digits of the double, as C's %.17g prints them: 0.10000000000000001 is 0.1.
+ * True if the double `value` represents the literal `written` without loss. An integer must print with the same digits
+ * again, because it may be an id. Other numbers may also spell out more digits of the double, as C's %.17g does:
+ * 0.10000000000000001 is accepted for 0.1.
  */
 function isHeld(written: string, value: number): boolean {
   if (written.length <= SURE_DIGITS && !/[eE]/.test(written)) return true;
@@ -213,7 +214,7 @@ function isHeld(written: string, value: number): boolean {
   if (digits === digitsOf(String(value))) return true;
   if (!/[.eE]/.test(written) || digits.length > DIGITS_MAX) return false;
   const printed = (count: number): string => digitsOf(value.toExponential(count - 1));
-  // Halfway between two last digits JavaScript rounds up, and C may round down.
+  // At an exact tie in the last digit, JavaScript rounds up, whereas C may round down.
   return digits === printed(digits.length) || `${digits}5` === printed(DIGITS_MAX);
 }
 

@@ -1,12 +1,13 @@
 /**
- * The phrases that carry meaning between versions, and the only code that reads meaning out of our own messages.
+ * Message phrases that other versions parse. This is also the only code that parses Drumline's own messages.
  *
- * Clients before 0.4 know no `reason`, and tell errors of one code apart by their text. So hosts keep writing these
- * phrases. Answers of commands, errors of tasks, faults of replicas and operations of masters are stored or reported as
- * text alone, so they are read here.
+ * Clients before 0.4 do not know `reason`, and distinguish errors with the same code by their text, so hosts keep
+ * writing these phrases. Answers of commands, errors of tasks, faults of replicas and operations of masters are stored
+ * or reported only as text, so they are parsed here.
  *
- * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.long.test.ts tries
- * them on the released builds. Other code reads `OpError.reason`, and all other messages may be reworded.
+ * Invariant: neither a phrase in this file nor its position in a message ever changes.
+ * test/compat/error-phrases.long.test.ts tests them against the released builds. Other code reads `OpError.reason`, and
+ * all other messages may be reworded.
  */
 import type { ErrorFields } from "../errors.js";
 import { hex32 } from "./mix.js";
@@ -28,12 +29,15 @@ export const PHRASES = {
   tooFar: (seconds: number) => `the latest time of the call is ${seconds} s away, at most`,
   argumentCount: (method: string, count: number) => `${method} has ${count} arguments, expected`,
   argument: (method: string, position: number) => `${method}, argument ${position}`,
-  /** The next two follow `argument` and ": ". They keep the message from browsers, as the fault is the server's. */
+  /**
+   * The next two follow `argument` and ": ". They hide the message from browser clients, because the fault is the
+   * server's.
+   */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
   /** Begins the stored reason of the operation that restores a shard. */
   restoreFrom: (source: string) => `restore from ${source} : `,
-  /** Begins the stored failure of such an operation if its copy may still exist. */
+  /** Begins the stored failure of such an operation if its restored keyspace may still exist. */
   copyGivenUp: "the copy is given up: ",
   /** Begins the fault that a host reports for a replica whose state machine has failed. */
   fenced: "fenced: ",
@@ -61,7 +65,7 @@ export function restoreSourceOf(reason: string): string {
   return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
 }
 
-/** True for the stored failure of a restore whose copy may still exist. */
+/** True for the stored failure of a restore whose restored keyspace may still exist. */
 export function isCopyGivenUp(failure: string): boolean {
   return failure.startsWith(PHRASES.copyGivenUp);
 }
@@ -77,7 +81,8 @@ export function wasStoppedWith(error: string, code: number): boolean {
 }
 
 /**
- * True for a `Refusal` from a copy of version 0.2 in this process. It has no mark, and a bundler may have renamed it.
+ * True for a `Refusal` from a copy of version 0.2 in this process. That version sets no marker symbol, and a bundler
+ * may have renamed the class.
  */
 export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
   return message === `refused: ${code}`;

@@ -1,5 +1,5 @@
 /**
- * Slots of a keyspace. A key belongs to one slot for ever, and each shard of the keyspace has a range of slots. Clients
+ * Slots of a keyspace. A key belongs to one slot forever, and each shard of the keyspace has a range of slots. Clients
  * and masters of all versions must agree, so these functions must never change.
  */
 import { crc32, crc32OfAscii, crc32OfRange } from "./crc32.js";
@@ -14,7 +14,7 @@ export function slotOf(key: string): number {
   return (crc32OfAscii(key) ?? crc32(utf8.encode(key))) % SLOTS;
 }
 
-/** As `slotOf` the key whose UTF-8 lies from `start` up to `end`. */
+/** Like `slotOf`, for the key whose UTF-8 bytes lie from `start` up to `end`. */
 export function slotOfRange(bytes: Uint8Array, start: number, end: number): number {
   return crc32OfRange(bytes, start, end) % SLOTS;
 }

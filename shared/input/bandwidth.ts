@@ -1,6 +1,9 @@
 /** Parses the bandwidth of snapshots as operators type it. */
 
-/** The streams of a host share the bandwidth. Far below this rate a stream would count as stalled between chunks. */
+/**
+ * All snapshot streams of a host share the bandwidth. Far below this rate, a stream would count as stalled between
+ * chunks.
+ */
 export const BANDWIDTH_MIN = 1e6;
 export const BANDWIDTH_MAX = 1e12;
 export const BANDWIDTH_FORM = "bytes per second from 1MB to 1000GB, such as 20MB or 1.5GiB";

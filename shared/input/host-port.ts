@@ -41,7 +41,7 @@ export function isSocketAddress(text: string): boolean {
   return typeof text === "string" && text.startsWith(`${SOCKET}/`);
 }
 
-/** True for what a gRPC API can have as its address: `host:port` or a socket. */
+/** True for a valid address of a gRPC API: `host:port` or a Unix socket. */
 export function isApiAddress(text: string): boolean {
   return isSocketAddress(text) || parseHostPort(text) !== undefined;
 }
@@ -56,7 +56,7 @@ export function isLoopback(host: string): boolean {
   return /^(localhost|::1|127\.[\d.]+)$/i.test(host);
 }
 
-/** Splits a text at its commas. Ignores one comma at the end. */
+/** Splits a string at its commas. Ignores one comma at the end. */
 export function splitList(text: string): string[] {
   const parts = text.split(",").map((part) => part.trim());
   if (parts.at(-1) === "") parts.pop();
@@ -64,8 +64,8 @@ export function splitList(text: string): string[] {
 }
 
 /**
- * Addresses of masters from a setting: a text or a list, in which a bare port means this machine. Undefined if there is
- * none, or one is invalid.
+ * Parses the masters' addresses from a setting, which is a string or a list. A bare port means this machine. Undefined
+ * if there is no address, or an invalid one.
  */
 export function parseMasterList(value: unknown): readonly string[] | undefined {
   const items = Array.isArray(value) ? value : splitList(String(value ?? ""));

@@ -9,7 +9,7 @@ const UTF_16: ReadonlyMap<string, string> = new Map([
   ["feff", "utf-16be"],
 ]);
 
-/** First bytes of what is often given in the place of text. */
+/** Magic numbers of formats that users often pass instead of plain text. */
 const NO_TEXT: readonly (readonly [RegExp, string])[] = [
   [/^1f8b/, "compressed with gzip"],
   [/^28b52ffd/, "compressed with zstd"],
@@ -22,7 +22,7 @@ function hexOf(bytes: Uint8Array, count: number): string {
   return [...bytes.subarray(0, count)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Says what the bytes are, if their beginning shows that `decoderFor` cannot read them. */
+/** Names the format, if the first bytes show that `decoderFor` cannot read the file. */
 export function encodingProblem(bytes: Uint8Array): string | undefined {
   const first = hexOf(bytes, 4);
   return NO_TEXT.find(([mark]) => mark.test(first))?.[1];
@@ -35,7 +35,7 @@ export function decoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> 
 
 /**
  * Returns the text with "\n" as line end and without byte-order mark. `name` is the file's name in the message.
- * DL_ERR_INVALID_CONFIG.
+ * Throws DL_ERR_INVALID_CONFIG for another encoding.
  */
 export function decodeText(bytes: Uint8Array, name: string): string {
   try {

@@ -21,7 +21,7 @@ export function unknownFields(prefix: string, options: unknown, names: Readonly<
     });
 }
 
-/** Leaves the value out, because it may be a secret. */
+/** The warning for an unknown option. It omits the value, which may be a secret. */
 export function ignoredText(caller: string, { name, meant }: UnknownField): string {
   const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
   return `${caller} ignores ${JSON.stringify(name)}, which is not an option${hint}`;

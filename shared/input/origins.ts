@@ -3,7 +3,10 @@
 export const ORIGIN_FORM = "an origin without path or wildcard, such as https://shop.example";
 export const HOST_NAME_FORM = "a host name without scheme or wildcard, such as objects.shop.example";
 
-/** Returns the origin in lower case and without its default port. Applications have schemes of their own. */
+/**
+ * Returns the origin in lower case and without its default port. Any scheme is accepted, because native apps use custom
+ * ones.
+ */
 export function parseOrigin(text: string): string | undefined {
   if (!/^[a-z][a-z\d+.-]*:\/\/[^\s/\\?#@*,]+\/?$/i.test(text) || !URL.canParse(text)) return undefined;
   const { protocol, host } = new URL(text);

@@ -1,7 +1,7 @@
 /**
- * The packed form of calls of objects, and of their answers. The calls of one turn for one shard travel as one block, in
- * which neither side needs a message for each call. What they share is in its header (ObjectBlockRequest in
- * proto/objects.proto). Fields are written as in value.ts.
+ * The packed form of calls of objects, and of their answers. The calls of one turn for one shard are sent as one block,
+ * so that neither side needs a Protobuf message per call. Their common fields are in the block's header
+ * (ObjectBlockRequest in proto/objects.proto). Fields are written as in value.ts.
  *
  *   call    varint method, text key, bytes of the arguments, varint number of its id (0: it has none); unless that is 0,
  *           varint latest time. Methods are numbered from 0 as they first occur, where text type and text name follow
@@ -13,7 +13,7 @@ import { isSafeUint, type ShardId } from "../types/ids.js";
 import { isOperationCall, type ObjectAnswer, type ObjectCall, typeForBrowser } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
-/** A call with larger arguments, and a larger answer, travel alone. Packing would only copy them once more. */
+/** Calls with larger arguments, and larger answers, are sent separately. Packing them would only add a copy. */
 export const PACKED_BYTES_MAX = 1024;
 /** Usual size of a call or an answer, to size the buffer. */
 const USUAL_BYTES = 32;
@@ -46,7 +46,9 @@ export function sharesHeader(a: ObjectCall, b: ObjectCall): boolean {
 export class CallPacker {
   readonly #writer = new ValueWriter(Number.POSITIVE_INFINITY, 16 * USUAL_BYTES);
   readonly #methods: MethodName[] = [];
-  /** The highest `confirmed` of the calls. It holds for all, because a client never takes a confirmation back. */
+  /**
+   * The highest `confirmed` of the calls. It is valid for all of them, because a client never withdraws a confirmation.
+   */
   confirmed = 0;
 
   add(call: ObjectCall): void {
@@ -75,7 +77,10 @@ export class CallPacker {
   }
 }
 
-/** The arguments are views into `bytes`. Throws MalformedError, also unless there are exactly `count` calls. */
+/**
+ * The arguments are views into `bytes`. Throws MalformedError for invalid bytes, or if there are not exactly `count`
+ * calls.
+ */
 export function unpackCalls(header: BlockHeader, count: number, bytes: Uint8Array): ObjectCall[] {
   if (count < 1 || count > LIMITS.blockCallsMax) {
     throw new MalformedError(`a block has ${count} calls, expected 1 to ${LIMITS.blockCallsMax}`);
@@ -99,7 +104,7 @@ export function unpackCalls(header: BlockHeader, count: number, bytes: Uint8Arra
   return calls;
 }
 
-/** Returns a writer with room for the usual answers to this many calls. */
+/** Returns a writer that is sized for `count` typical answers. */
 export function answerWriter(count: number): ValueWriter {
   return new ValueWriter(Number.POSITIVE_INFINITY, count * USUAL_BYTES);
 }

@@ -1,7 +1,8 @@
 /**
  * Warnings about calls that are valid, but probably not what their author meant. The calls keep their meaning.
  *
- * Invariant: the text of a warning has no keys or values, which may be private, and would make each warning a new one.
+ * Invariant: the text of a warning contains no keys or values. They may be private, and would defeat the deduplication
+ * of warnings.
  */
 
 /** Limits the memory for a program that makes its calls from generated code. */
@@ -15,14 +16,14 @@ export interface CallSite {
   readonly stack?: unknown;
 }
 
-/** `callee` is the function of ours that the application has called, and is running now. */
+/** Captures the application's call site. `callee` is the Drumline function that the application has called. */
 export function callSiteOf(callee: (...args: never) => unknown): CallSite {
   const site = {};
   Error.captureStackTrace(site, callee);
   return site;
 }
 
-/** The text with the file and line of the call, if the process keeps stack traces. */
+/** Appends the file and line of the call to the text, if a stack trace is available. */
 export function withPlace(text: string, { stack }: CallSite): string {
   const [frame] = /(?<=^ +)at .*/m.exec(String(stack)) ?? [];
   return frame === undefined ? text : `${text} (called ${frame})`;
@@ -42,7 +43,7 @@ export class CallWarnings {
     return true;
   }
 
-  /** Returns the function that warns about the present call of `callee`, once for each call site. */
+  /** Returns the function that warns about the current call of `callee`, once for each call site. */
   at(callee: (...args: never) => unknown): OnWarning {
     const site = callSiteOf(callee);
     return (text) => {
@@ -52,7 +53,10 @@ export class CallWarnings {
   }
 }
 
-/** `keys` has no conditions, so it yields all keys whatever it is given. `known` are the names of its options. */
+/**
+ * Warns about unknown options of `keys`, which accepts no conditions and always yields all keys. `known` lists its
+ * valid options.
+ */
 export function checkKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
   if (options === undefined || options === null) return;
   const remedy = "it yields all keys of the type; to select objects, use find with an index";
@@ -67,7 +71,10 @@ export function checkKeysOptions(options: unknown, known: readonly string[], onW
   }
 }
 
-/** Separates the option `caller` of `TestObjects` from those of a client, which would refuse anything but an object. */
+/**
+ * Separates the option `caller` of `TestObjects` from the client options. Warns if `options` is not a plain object,
+ * because a real client would reject it.
+ */
 export function splitCaller(
   options: { readonly caller?: string | undefined },
   onWarning: OnWarning,

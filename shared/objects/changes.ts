@@ -18,13 +18,13 @@ export interface ChangesOptions<Type extends ObjectDefinition | string = ObjectD
 export interface ChangeBatch<Change = ObjectChange> {
   /** Each object occurs at most once. The list may be empty. */
   readonly changes: readonly Change[];
-  /** Give it as `after` to continue behind this batch. */
+  /** Pass it as `after` to continue after this batch. */
   readonly cursor: string;
-  /** True if everything is delivered now that was acknowledged before the reader asked for this batch. */
+  /** True if the feed has now delivered every change that was acknowledged before the reader asked for this batch. */
   readonly caughtUp: boolean;
 }
 
-/** What has become of one object. `Type` is its definition, or `string` if only its name is known. */
+/** The change of one object. `Type` is its definition, or `string` if only its name is known. */
 export type ObjectChange<Type = string> =
   | RemovedObject
   | (Type extends ObjectDefinition<infer State, unknown, unknown, unknown, infer Collections>
@@ -72,7 +72,7 @@ export interface ChangedRows<Value = unknown> {
 
 /** The change log of one shard. */
 export interface ChangeLogStatus {
-  /** The bound. The log is trimmed in pieces, so it can be a few KiB larger. */
+  /** The configured maximum size. The log is trimmed in pieces, so it can be a few KiB larger. */
   readonly bytesMax: number;
   readonly bytes: number;
   /** The log has every change after this time, in milliseconds since 1970. */
@@ -81,19 +81,22 @@ export interface ChangeLogStatus {
 
 /** Asks a shard for its next changes. */
 export interface ChangesRequest extends BacklogRequest {
-  /** From the last page of this shard, or of its ancestor. Without it the page is empty, and leads to the listing. */
+  /**
+   * The position from the last page of this shard, or of its ancestor. Without it, the page is empty, and its position
+   * begins the listing of existing objects.
+   */
   readonly position: Uint8Array | undefined;
-  /** The slots of the shard. The log of a child also has the items of its sibling. */
+  /** The shard's slots. They are needed because, after a split, a child's log also has the items of its sibling. */
   readonly firstSlot: number;
   readonly lastSlot: number;
   readonly types: readonly string[] | undefined;
-  /** Adds all else that an export has. */
+  /** Also returns the remaining fields of an export, such as timers and alarms. */
   readonly asRecords: boolean;
 }
 
 export interface ChangesPage<Change> extends BacklogAnswer {
   readonly changes: readonly Change[];
   readonly position: Uint8Array;
-  /** With this page the reader has the shard exactly as it was when the page was read. */
+  /** True if, after this page, the reader has the shard's exact state at the time of the read. */
   readonly isAtEnd: boolean;
 }

@@ -1,5 +1,5 @@
 /**
- * The position of a reader of `follow`, and its text form, the cursor. Pages load this file too.
+ * The position of a reader of `follow`, and its text form, the cursor. Browser clients load this file too.
  *
  * Invariant: a cursor is the id of the row's server-sent event, which hosts of all versions must read. `follow` delivers
  * only rows with integer keys, so its `after` never takes a string as a key.
@@ -11,10 +11,12 @@ export const LAST_ROWS_MAX = 10_000;
 
 /** A reader's position. */
 export interface Position {
-  /** Names the life of the object: the `born` of its collection. 0 until the reader has seen a collection. */
+  /**
+   * Identifies this incarnation of the object: the `born` of its collection. 0 until the reader has seen a collection.
+   */
   born: number;
   after: number;
-  /** Number of rows before the end at which the reader begins. Undefined once a host has said where that is. */
+  /** Number of rows before the end at which the reader begins. Undefined once a host has resolved that to a key. */
   last?: number | undefined;
   readonly untilRemoved?: boolean | undefined;
   /** The reader has seen the object, which may have had no row yet. */

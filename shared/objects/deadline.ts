@@ -1,4 +1,7 @@
-/** The errors for a call whose latest time does not fit the time of its shard. They tell the client that time. */
+/**
+ * The errors for a call whose deadline (`latestMs`) has passed on its shard, or is too far ahead. They tell the client
+ * the shard's time.
+ */
 import { PHRASES } from "../codec/older-peers.js";
 import { type ErrorFields, isOpError, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
@@ -21,7 +24,7 @@ export function checkNotTooFar({ latestMs }: CallId, now: number): void {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: fieldsOf(latestMs, now) });
 }
 
-/** The time at which the shard refused the call with this id. Undefined for all other errors. */
+/** Returns the shard's time when it refused the call because of its deadline. Undefined for all other errors. */
 export function timeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
   return isOpError(error) && error.lateMs !== undefined ? latestMs + error.lateMs : undefined;
 }

@@ -45,7 +45,9 @@ type Checked<Context, Args> = {
   readonly [K in keyof Args]?: (context: Context, ...args: ArgumentsOf<Args[K], "output">) => unknown;
 };
 
-/** Names with a meaning in JavaScript or for callers: an object with `then` would be taken for a promise. */
+/**
+ * Names that are special in JavaScript or for callers. For example, a handle with `then` would be treated as a promise.
+ */
 const RESERVED: readonly string[] = ["", "then", "watch", "toJSON", "constructor", "prototype", "__proto__"];
 const NAME = /^[A-Za-z][\w.-]{0,63}$/;
 /** Names of collections, indexes and effects. */
@@ -110,7 +112,7 @@ export function defineObject<
   Indexes extends IndexDefinitions<State> = None,
   Effects = unknown,
   const Internal extends string = never,
-  // The rest serves the checks of own-types.ts.
+  // The remaining type parameters are for the checks in own-types.ts.
   CommandName extends PropertyKey = never,
   EffectName extends PropertyKey = never,
   EffectArgs = unknown,
@@ -142,7 +144,8 @@ export function defineObject<
         readonly collections?: Collections;
         /**
          * For `find`: `{ version, value }`, where `value` is a function from the state to a value, or to `undefined`.
-         * Raise `version` when the values change. A plain function is filled again with each version of the type.
+         * Raise `version` when the values change. An index that is a plain function is rebuilt for each version of the
+         * type.
          */
         readonly indexes?: Indexes & NoInfer<IndexDefinitions<State>>;
         // TypeScript 5.5 needs `Methods` here to know the type of the context.
@@ -246,7 +249,7 @@ function checkCollections(name: string, parts: { collections?: unknown; version?
       }
       checkSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
     }
-    // `authorize` gets only the name.
+    // The names must differ, because `authorize` gets only the name.
     if (value["follow"] && Object.hasOwn(methods, what)) {
       throw invalid(`${name}: ${what} is both a collection to follow and a command or query: rename one of them`);
     }
@@ -328,15 +331,18 @@ export function checkState(state: unknown, what: string): Tree {
 }
 
 /**
- * Returns a copy that is like a stored state: nothing in it is frozen, in it twice, or shared with the application.
- * Throws DL_ERR_INVALID_ARGUMENT.
+ * Returns a copy that behaves like a stored state: no part of it is frozen, referenced twice, or shared with the
+ * application. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function storedForm(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): Tree {
   if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
   return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as Tree;
 }
 
-/** A getter or the like only causes a warning, because a module that throws here would stop its hosts. */
+/**
+ * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning, because a
+ * module that throws here would stop its hosts.
+ */
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);
   try {

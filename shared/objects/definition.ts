@@ -5,13 +5,15 @@ import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /** The first argument of a query: the object's state, key and time. A query cannot change anything. */
 export interface QueryContext<State, Collections = unknown> {
-  /** A proxy of the object's state. A command changes it in place, and the changes count when the command returns. */
+  /**
+   * A proxy of the object's state. A command changes it in place, and the changes take effect when the command returns.
+   */
   readonly state: State;
   /** The collections of the object, by the names in its definition. */
   readonly collections: ReadonlyCollectionsOf<Collections>;
   /** Key of this object. */
   readonly key: string;
-  /** Time of the host in milliseconds since 1970. It never goes back, on whatever host the next command runs. */
+  /** The host's time in milliseconds since 1970. It never decreases, even if the next command runs on another host. */
   readonly now: number;
   /** Name of the authenticated caller, if there is one. Alarms and messages have none. */
   readonly caller: string | undefined;
@@ -24,9 +26,10 @@ export interface QueryContext<State, Collections = unknown> {
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this type under which the work was stored, and so the form of its arguments: that of the command
-   * that set the timer, sent the message, asked, or started the effect. For a call it is the present version, or the
-   * version of the effect that calls. Hosts always set it. It is optional in this type, so that a test can make a context by hand.
+   * The version of this type under which the work was stored, which determines the format of its arguments. It is the
+   * version of the command that set the timer, sent the message, asked, or started the effect. For a call, it is the
+   * current version, or the version of the calling effect. Hosts always set it. It is optional only so that tests can
+   * build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
@@ -341,7 +344,7 @@ export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
 /**
  * A typed stub of one object: every command and query is an asynchronous method.
  *
- * Its `watch(query, ...args)` is a live query. It yields the present answer, and then the newest one after each change.
+ * Its `watch(query, ...args)` is a live query. It yields the current answer, and then the newest one after each change.
  * A slow reader may skip answers, but never gets an older one.
  *
  * @example
@@ -362,7 +365,7 @@ export type ObjectHandle<Definition extends ObjectDefinition> = HandleWith<Defin
 export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<Definition, Commands> &
   Remote<Definition, Definition["queries"]> & {
     /**
-     * A live query: yields the present answer, then the newest one after each change. It never goes back in time.
+     * A live query: yields the current answer, then the newest one after each change. It never goes back in time.
      *
      * @example
      * ```ts
@@ -389,7 +392,7 @@ export interface ObjectOptions {
   /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time limit of each call, and of the first answer of a watch, in milliseconds. Default: that of the client, and
+   * Time limit of each call, and of the first answer of a watch, in milliseconds. Default: the client's limit, and
    * 10,000 in an effect.
    */
   readonly timeoutMs?: number | undefined;
@@ -398,8 +401,9 @@ export interface ObjectOptions {
 /** First argument of an effect's `run`. */
 export interface EffectContext {
   /**
-   * A UUID, the same in every attempt and on every host, and when the timer or message that started the effect runs again
-   * after a restore, even with other arguments. So give the other side an idempotency key such as `${id}:${order}`.
+   * A UUID that is the same in every attempt and on every host. It also stays the same if the timer or message that
+   * started the effect runs again after a restore, even with other arguments. So pass the external service an
+   * idempotency key such as `${id}:${order}`.
    */
   readonly id: string;
   /** Key of the object that started the effect. */
@@ -444,8 +448,8 @@ export interface EffectOptions {
   /** Time limit of one attempt in milliseconds, at most a day. Default 300,000. */
   readonly timeoutMs?: number | undefined;
   /**
-   * After this many attempts the effect fails with an unknown outcome. One that a planned stop aborts does not count,
-   * unless this is 1: then `run` begins at most once, and possibly never. Default: no limit.
+   * After this many attempts, the effect fails with an unknown outcome. An attempt that a planned shutdown aborts does
+   * not count, unless the limit is 1: then `run` begins at most once, and possibly never. Default: no limit.
    */
   readonly attempts?: number | undefined;
   /**

@@ -49,7 +49,10 @@ export interface BacklogAnswer {
   readonly unread?: LogRange;
   /** Answers `scanFrom` with the items up to the offset `end`. */
   readonly scanned?: { readonly items: readonly PendingItem[]; readonly end: number };
-  /** Set if the backlog has items left: how many of the part are complete, and where the next one continues. */
+  /**
+   * Set if the backlog has items left: how many items of this part were delivered completely, and where the next item
+   * continues.
+   */
   readonly delivered?: { readonly count: number; readonly afterKey: string | undefined };
 }
 
@@ -57,8 +60,8 @@ export interface BacklogAnswer {
 const ENTRY_BYTES = 200;
 
 /**
- * Removes repetitions from items that are added in log order. It keeps the last mention of each state, row or timer,
- * because an item in between may clear what an earlier mention has delivered.
+ * Deduplicates items that are added in log order. It keeps the last mention of each state, row or timer, because an
+ * item in between may clear what an earlier mention has delivered.
  */
 export class LatestItems {
   /** Estimated heap size. */

@@ -9,7 +9,7 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
   const { from, to } = conditions;
   const selectsAll = SELECTING.every((name) => conditions[name] === undefined);
   for (const name of SELECTING) {
-    // A range with one open end is usual.
+    // An undefined `from` or `to` is a normal open range, as long as some other condition is set.
     const matters = selectsAll || name === "equals" || name === "prefix";
     if (!matters || !Object.hasOwn(conditions, name) || conditions[name] !== undefined) continue;
     const effect = selectsAll ? "every object is found" : "it filters nothing";
@@ -20,7 +20,7 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
   }
 }
 
-/** The conditions whose shape none of these places of the index has. An index may mix shapes. */
+/** Warns about conditions whose shape matches none of these sample entries of the index. An index may mix shapes. */
 export function* warningsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;

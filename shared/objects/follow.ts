@@ -1,6 +1,6 @@
 /**
  * `follow`: watches the last key of a collection, and fetches the rows up to it in pages. The position is kept here and
- * not on a host, so a lost connection or a watch that skips values costs no row and repeats none.
+ * not on a host, so a lost connection or a watch that skips values neither loses nor repeats a row.
  */
 
 import { OpError } from "../errors.js";
@@ -24,8 +24,8 @@ export type CollectionName<Definition> =
 /** A row with its place in the collection. */
 export interface CursorRow<Value = unknown> extends Row<Value, number> {
   /**
-   * Give it as `after` to go on behind this row. Unlike the key it names the life of the object, so the reader learns if
-   * the object was removed and made again. It is not enumerable, so copies lack it.
+   * Pass it as `after` to continue after this row. Unlike the key, it identifies the incarnation of the object, so the
+   * reader learns if the object was removed and created again. It is not enumerable, so copies of the row lack it.
    */
   readonly cursor: string;
 }
@@ -41,7 +41,9 @@ export type FollowedRow<Definition, Name> = Name extends keyof DefinitionsOf<Def
 export interface FollowOptions<After = number> {
   /** The `cursor` or the key of the last row that the reader has. Default 0: it begins with the first row. */
   readonly after?: After | undefined;
-  /** Begins with the last rows, at most 10,000, in the place of `after`. With 0 only new rows come. */
+  /**
+   * Begins with this many of the last rows, at most 10,000, instead of at `after`. With 0, only new rows are delivered.
+   */
   readonly last?: number | undefined;
   /** Ends the loop when the object is removed or replaced. Default false: it waits, and fails for a new object. */
   readonly untilRemoved?: boolean | undefined;
@@ -63,28 +65,34 @@ export interface Tail {
   readonly born: number;
   /** The last key that `append` has used. */
   readonly last: number;
-  /** Names the state on which `authorize` was asked. Only a web server gets it, and only if `authorize` uses the state. */
+  /**
+   * Identifies the state on which `authorize` was evaluated. Only a web server gets it, and only if `authorize` uses
+   * the state.
+   */
   readonly stamp?: string;
 }
 
-/** The users of a shared stream, by the stamp of the state on which they were last allowed. "" stands for none. */
+/**
+ * The users of a shared stream, grouped by the stamp of the state on which they were last authorized. "" means no
+ * stamp.
+ */
 export type Readers = ReadonlyMap<string, readonly string[]>;
 
 /** Maximum number of readers in one request. A host asks `authorize` for all of them in one step. */
 export const PAGE_READERS_MAX = 1_000;
 
-/** Asks for the rows after a key, or with `last` for those from so many rows before the end. */
+/** Asks for the rows after the key `after`, or, with `last`, for the rows from that many before the end. */
 export interface PageRequest extends Followed {
   readonly after: number;
   readonly last?: number | undefined;
   /**
-   * `authorize` is asked for these readers in place of the caller. The request fails only if no reader is allowed.
+   * `authorize` is asked for these readers instead of the caller. The request fails only if no reader is allowed.
    * Hosts before 0.4 ignore the field.
    */
   readonly readers?: Readers;
   /**
-   * In a web server's watch of the end: the server sends `readers` whenever it has seen a `stamp`. Servers before 0.4
-   * do not.
+   * Set in a web server's watch of the tail. It promises that the server sends `readers` whenever it has seen a
+   * `stamp`. Servers before 0.4 do not.
    */
   readonly namesReaders?: true;
 }
@@ -107,7 +115,10 @@ export interface FollowTransport {
 /** The first position of a reader, with the signal that ends it. */
 export type Start = Position & { readonly signal?: AbortSignal | undefined };
 
-/** `others` are the names of options that the caller reads by itself. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Validates the options of `follow`, and returns the start position. `others` lists further options that the caller
+ * handles. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function positionOf(options: unknown = {}, others: readonly string[] = []): Start {
   const given = optionsOf(options, "follow", [...FOLLOW_OPTIONS, ...others]);
   return { ...startOf(given), signal: (given as FollowOptions).signal };
@@ -127,7 +138,7 @@ export function tailQueryOf(followed: Followed & Pick<PageRequest, "namesReaders
   return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 
-/** `position` is kept up to date. */
+/** Yields the rows of a collection from `position` on, and keeps `position` up to date. */
 export function followIn(
   transport: FollowTransport,
   followed: Followed,
@@ -135,7 +146,7 @@ export function followIn(
   { onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
   checkKey(followed.key);
-  /** Returns true if it has ended at a removal. */
+  /** Returns true if it stopped because the object was removed. */
   async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
     if (position.last !== undefined) {
       const page = await pageAt(transport, followed, position, signal);
@@ -193,7 +204,7 @@ export async function pageAt(
 
 /**
  * Throws unless the collection is still the one in which the reader has its position. Returns false if the reader ends
- * here because of `untilRemoved`. `isPresent` says that the tail is not older than anything that the reader has.
+ * here because of `untilRemoved`. `isPresent` means that the tail is not older than anything that the reader has.
  */
 function adopt(tail: Tail, position: Position, { type, key, collection }: Followed, isPresent: boolean): boolean {
   const { born, after, untilRemoved, hasExisted } = position;
@@ -204,7 +215,7 @@ function adopt(tail: Tail, position: Position, { type, key, collection }: Follow
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // Within one life the end moves back only if the shard has returned to a backup.
+  // Within one incarnation of the object, the tail moves backwards only if the shard was restored from a backup.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

@@ -1,4 +1,7 @@
-/** Makes the object whose methods call a replicated one. It needs no definition: the host checks each name. */
+/**
+ * Creates the handle (a proxy) whose methods call a replicated object. It needs no definition, because the host checks
+ * each name.
+ */
 
 import type { WatchedValue } from "../types/watched-value.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
@@ -33,7 +36,7 @@ export function handleOf<Definition extends ObjectDefinition>(
 /** The target of all handles. */
 const TARGET = Object.freeze({});
 
-/** A class, because applications make a handle for nearly every call. */
+/** The proxy handler. It is a class instead of closures, because applications create a handle for nearly every call. */
 class Methods implements ProxyHandler<object> {
   readonly #type: string;
   readonly #key: string;
@@ -58,7 +61,7 @@ class Methods implements ProxyHandler<object> {
     return CALL_TRACER.tracePromise(() => this.#call(method, args), context);
   }
 
-  /** An async function would cost a frame and a promise more. */
+  /** Not an async function, which would cost an extra frame and promise. */
   #call(name: string, args: readonly unknown[]): Promise<unknown> {
     try {
       return this.#transport.call(this.#callOf(name, args)).then(returnedBy);
@@ -88,7 +91,7 @@ function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknow
   });
 }
 
-/** The signal aborts when the reader leaves. */
+/** Wraps a generator in a watch. The signal that `read` gets aborts when the reader leaves its loop. */
 export function stoppable<Answer>(read: (signal: AbortSignal) => AsyncGenerator<Answer>): ObjectWatch<Answer> {
   const left = new AbortController();
   const answers = read(left.signal);

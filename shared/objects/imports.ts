@@ -1,6 +1,6 @@
 /** What clients and shards exchange about an import from feature level 8 on (docs/internals/imports.md). */
 
-/** What became of one record of a page. These numbers are stored. */
+/** The result for one record of a page. These numbers are stored. */
 export const RecordResult = {
   Written: 0,
   Skipped: 1,
@@ -11,7 +11,7 @@ export const RecordResult = {
 /** A `RecordResult` for each record of a page with a mode. For other pages, the number of written objects. */
 export type PageResult = Uint8Array | number;
 
-/** With a mode, the client undertakes to release what the page holds. */
+/** How an import holds timers. A client that sends a mode promises to release whatever the page holds. */
 export interface ImportMode {
   /** Holds all timers, alarms and expiries. Otherwise an object is held only if it has an overdue timer or alarm. */
   readonly holdsAll: boolean;
@@ -25,10 +25,10 @@ export interface ImportId {
   readonly checksum: number;
 }
 
-/** What a shard tells an import that begins. */
+/** A shard's answer at the start of an import. */
 export interface ImportState {
   readonly isEmpty: boolean;
   readonly heldObjects: number;
-  /** What an earlier run of the same import has noted. Empty if there was none, or if it has finished. */
+  /** What an earlier run of the same import has recorded. Empty if there was none, or if it has finished. */
   readonly progress: string;
 }

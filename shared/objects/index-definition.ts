@@ -28,11 +28,11 @@ export function indexFunctionOf(
     throw invalid(`${what}.version is ${shown(version)}, expected a whole number from 1`);
   }
   checkFunction(`${what}.value`, value);
-  // The application's function may serve several indexes, so it gets no properties.
+  // Wrap the application's function instead of adding properties to it, because it may serve several indexes.
   return Object.freeze(Object.assign((state: never) => (value as IndexFunction)(state), { version, value }));
 }
 
-/** The version that an index has of its own, or 0, and the function that the application wrote. */
+/** Returns the index's own version (0 if it has none), and the function that the application wrote. */
 export function partsOfIndex(index: IndexFunction): { readonly version: number; readonly value: IndexFunction } {
   const { version, value } = Object(index);
   return typeof version === "number" && typeof value === "function" ? { version, value } : { version: 0, value: index };

@@ -28,7 +28,10 @@ const TAGS: ReadonlyMap<string, string> = new Map([
   ],
 ]);
 const HOLE = "hole";
-/** The day, the time, a fraction of a second, and the hours and minutes of the zone, without which it would be the host's. */
+/**
+ * Matches the day, the time, a fraction of a second, and the hours and minutes of the time zone. The zone is required,
+ * because the result would otherwise depend on the host.
+ */
 const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d)(?::?(\d\d))?)$/i;
 /**
  * A line of an export wraps a value in up to five levels, as in `collections.name.rows[0].value`. The limit of the value
@@ -38,7 +41,7 @@ const LEVELS_MAX = DEPTH_MAX + 5;
 /** One level of a Map takes three in JSON: the tag, the list and the pair. */
 const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
 
-/** The text is JSON, but a tag in it holds something else than it must. */
+/** Thrown if the text is valid JSON, but a tag has invalid content. */
 class WrongValue extends Error {}
 
 /** Writes a state, argument or answer as one line of JSON. */
@@ -143,11 +146,14 @@ function isoOf(date: Date): string {
   return Date.prototype.toISOString.call(date);
 }
 
-/** `Date` reads February 30 as a day in March, so the day and time must come back from it. */
+/**
+ * Parses a timestamp. `Date` reads February 30 as a day in March, so this checks that the day and time survive a round
+ * trip.
+ */
 function dateOf(text: string): Date | undefined {
   const [, day, time, fraction = "", hours = "+00", minutes = "00"] = TIME.exec(text) ?? [];
   if (day === undefined || hasPartOfMillisecond(text)) return undefined;
-  // The language defines only this one form.
+  // ECMAScript guarantees parsing only for this exact format.
   const local = `${day}T${time}.${fraction.padEnd(3, "0").slice(0, 3)}`;
   const [date, withoutZone] = [new Date(`${local}${hours}:${minutes}`), new Date(`${local}Z`)];
   if (Number.isNaN(millisecondsOf(date) + millisecondsOf(withoutZone))) return undefined;
@@ -178,7 +184,10 @@ function collectionOf(
   return isDictionary ? Object.setPrototypeOf(Object.fromEntries(map), null) : undefined;
 }
 
-/** Either alphabet, with or without padding. `Buffer` drops what it cannot read, so the text must come back from it. */
+/**
+ * Accepts either alphabet, with or without padding. `Buffer` skips invalid characters, so this checks that the text
+ * survives a round trip.
+ */
 function isBase64(text: string): boolean {
   const written = Buffer.from(text, "base64").toString("base64");
   const standard = text.replaceAll("-", "+").replaceAll("_", "/");

@@ -1,9 +1,9 @@
-/** A command for an object, as messages, alarms and watches name it, and its bytes. */
+/** A command for an object, as used by messages, alarms and watches, and its encoding. */
 import type { ValueReader, ValueWriter } from "./value.js";
 
 const NOTHING = new Uint8Array(0);
 
-/** For the plan of each order that lets restored objects run. */
+/** The warning in the plan of every admin request that lets restored objects run. */
 export const REPEATED_IDS =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
 
@@ -16,9 +16,9 @@ export interface Message {
   readonly args: Uint8Array;
 }
 
-/** The effect that calls its own object. */
+/** Identifies an effect that calls its own object. */
 export interface Origin {
-  /** The incarnation of the object that has started it. The call reaches no other. */
+  /** The incarnation of the object that started the effect. The call never reaches another incarnation. */
   readonly incarnation: number;
   readonly taskId: number;
 }
@@ -30,7 +30,10 @@ export interface InsideMessage extends Message {
   readonly from?: number | undefined;
 }
 
-/** The origin and the version follow the message. Before a version, the incarnation 0 stands for no origin. */
+/**
+ * Writes the message, then the optional origin and version. If there is a version but no origin, the incarnation is
+ * written as 0.
+ */
 export function writeInsideMessage(w: ValueWriter, message: InsideMessage): ValueWriter {
   const { origin, from } = message;
   writeMessage(w, message);

@@ -1,10 +1,13 @@
-/** `migrate` as one step for each version. Definitions hold the steps as one function, so hosts know only that form. */
+/**
+ * Supports `migrate` with one step for each version. A definition stores the steps as a single function, so hosts
+ * handle only that form.
+ */
 import { invalid } from "../input/arguments.js";
 import { shown } from "./order.js";
 import { isPromised } from "./schemas.js";
 import { isPlain } from "./value.js";
 
-/** Registered, because another copy of this package may have made the definition. */
+/** A registered symbol, because another copy of this package may have created the definition. */
 const VERSIONS = Symbol.for("drumline.migrationSteps");
 
 type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
@@ -30,7 +33,7 @@ export function migrationOf(what: string, given: unknown): Migrate {
     }
     return value;
   };
-  // Hosts notice by its text that a function was corrected.
+  // Hosts detect corrected code by comparing source text, so `toString` must include the text of every step.
   const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }

@@ -57,9 +57,12 @@ export interface ObjectRecord {
   readonly timers?: readonly ObjectTimer[];
   /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
-  /** For each collection, the number of rows that the export wrote in separate records. An import refuses another. */
+  /**
+   * For each collection, the number of rows that the export wrote in separate records. An import fails if the count
+   * differs.
+   */
   readonly separateRows?: Readonly<Record<string, number>>;
-  /** The number of timers that the export wrote in separate records. An import refuses another number. */
+  /** The number of timers that the export wrote in separate records. An import fails if the count differs. */
   readonly separateTimers?: number;
   /** Name of the collection to which `rows` belong. */
   readonly collection?: string;
@@ -81,7 +84,7 @@ export interface ObjectTimer {
   readonly seed?: string;
 }
 
-/** A timer on its way to or from a shard. The name "" stands for `expireAt`. */
+/** A timer as it is sent to or from a shard. The name "" stands for `expireAt`. */
 export type EncodedTimer = Omit<ObjectTimer, "args"> & { readonly args: Uint8Array };
 
 /** Some timers of one object, in the order of their names. */
@@ -111,19 +114,22 @@ export interface EncodedCollection {
   readonly isLarge?: true;
   /** In an import: rows that were sent ahead. */
   readonly staged?: { readonly id: string; readonly parts: number };
-  /** In an import: the definition may lack it. Hosts before 0.4 refuse such a collection. */
+  /**
+   * In an import: accept the collection even if the definition no longer declares it. Hosts before 0.4 refuse such a
+   * collection.
+   */
   readonly isRetired?: true;
 }
 
 /** The number of rows in each collection of an object. */
 export type CollectionSizes = readonly (readonly [name: string, size: number])[];
 
-/** Among these sizes, the name of the number of unfinished effects. No collection can have it. */
+/** The name under which `CollectionSizes` lists the number of unfinished effects. No collection can have this name. */
 export const EFFECTS = "";
 /** The same for the number of awaited replies. */
 export const REPLIES = "\0";
 
-/** A record on its way to or from a shard. */
+/** A record as it is sent to or from a shard. */
 export type EncodedRecord = Omit<
   ObjectRecord,
   "collections" | "collection" | "rows" | "timers" | "expireAt" | "separateRows" | "separateTimers"
@@ -157,14 +163,17 @@ export interface ExportPage {
   readonly withStamps?: boolean;
   /** Shards below feature level 7 ignore it. */
   readonly withRevisions?: boolean;
-  /** Limits of the answer in place of those of `PAGE`, up to `EXPORT_PAGES_MAX` times these. Hosts before 0.5 ignore them. */
+  /**
+   * Limits of the answer instead of those of `PAGE`, up to `EXPORT_PAGES_MAX` times these. Hosts before 0.5 ignore
+   * them.
+   */
   readonly records?: number;
   readonly bytes?: number;
 }
 
 export const EXPORT_PAGES_MAX = 8;
 
-/** A change of the feed on its way from a shard. The optional fields come only with `asRecords`. */
+/** A change of the feed as a shard sends it. The optional fields are present only with `asRecords`. */
 export type EncodedChange =
   | RemovedObject
   | (Omit<ChangedObject<Uint8Array>, "collections"> &
@@ -194,15 +203,16 @@ export interface FailingTask {
   readonly error: string;
   /** Time of the next run, in milliseconds since 1970. */
   readonly dueMs: number;
-  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
+  /** Set if it has crashed a host. It runs again only after `retry`, or when the code changes. */
   readonly isStopped?: true;
   /**
    * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
    */
   readonly awaitsVersion?: true;
   /**
-   * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
-   * `failed` would have got, such as "attempts". It is "replaced" if an import has replaced the object.
+   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again: "refused", or
+   * the code that `failed` would have received, such as "attempts". It is "replaced" if an import has replaced the
+   * object.
    */
   readonly givenUp?: string;
 }
@@ -263,7 +273,7 @@ export interface ObjectShardStatus {
   readonly awaitingReplies?: number;
   /** Objects whose imported timers, alarm and expiry wait until their import has finished. Absent if there are none. */
   readonly heldObjects?: number;
-  /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */
+  /** Set in a restored keyspace, until `keyspace resume`: its alarms and messages do not run. */
   readonly isPaused?: true;
   /** Set while a split keeps the shard from taking calls. */
   readonly isFrozen?: true;
@@ -278,7 +288,10 @@ export interface ObjectShardStatus {
   readonly failingCount: number;
   /** The first 100 failing tasks, the stopped ones first. */
   readonly failing: readonly FailingTask[];
-  /** Up to 100 of the effects that have failed for good without `failed`, newest first. Absent if there are none. */
+  /**
+   * Up to 100 of the effects that have failed permanently without a `failed` handler, newest first. Absent if there are
+   * none.
+   */
   readonly givenUp?: readonly FailingTask[];
   /** Number of all such effects that the shard lists. Absent if there are none. */
   readonly givenUpCount?: number;
@@ -294,13 +307,16 @@ export interface FailureDetails {
   readonly timeMs: number;
   /** The host that ran it. Its log has the whole stack trace, under the id in `error`. */
   readonly hostId: string;
-  /** The exception, such as "TypeError: …". Empty if the application threw none, and `error` says it all. */
+  /**
+   * The exception, such as "TypeError: …". Empty if the application threw none, in which case `error` has the whole
+   * reason.
+   */
   readonly text: string;
   /** The frames of the stack, one per line. An alarm or message keeps only the first one. */
   readonly stack: string;
 }
 
-/** A run that has failed. The details are missing if a host of version 0.2 ran it, or if it has ended its host. */
+/** A run that has failed. The details are missing if a host of version 0.2 ran it, or if it has crashed its host. */
 export interface ObjectFailure extends Partial<FailureDetails> {
   readonly kind: "call" | "message" | "alarm" | "timer" | "effect";
   /** The name of a timer, or the id of an effect. */
@@ -324,16 +340,17 @@ export interface ObjectFailure extends Partial<FailureDetails> {
    * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
    */
   readonly awaitsVersion?: true;
-  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
+  /** Set if it has crashed a host. It runs again only after `retry`, or when the code changes. */
   readonly isStopped?: true;
   /**
-   * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
-   * `failed` would have got, such as "attempts". It is "replaced" if an import has replaced the object.
+   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again: "refused", or
+   * the code that `failed` would have received, such as "attempts". It is "replaced" if an import has replaced the
+   * object.
    */
   readonly givenUp?: string;
 }
 
-/** A failure on its way from a host. */
+/** A failure as a host sends it. */
 export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
   readonly args?: Uint8Array | undefined;
   readonly caller?: string | undefined;
@@ -343,7 +360,7 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
 export interface FailingPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
-  /** Apart from the others, because clients before version 0.4 would show them as stopped. */
+  /** Separate from `failing`, because clients before version 0.4 would show them as stopped. */
   readonly givenUp?: readonly EncodedFailure[];
   readonly givenUpCount?: number;
 }
@@ -354,7 +371,9 @@ export interface FailureReport {
   readonly failing: readonly ObjectFailure[];
   /** Number of all failing tasks. */
   readonly failingCount: number;
-  /** Effects that have failed for good without `failed`, up to 100 of each shard. Absent if there are none. */
+  /**
+   * Effects that have failed permanently without a `failed` handler, up to 100 of each shard. Absent if there are none.
+   */
   readonly givenUp?: readonly ObjectFailure[];
   /** Number of all such effects that are still listed. Absent if there are none. */
   readonly givenUpCount?: number;
@@ -418,14 +437,15 @@ export interface ObjectInspection {
   /** Number of all such tasks. */
   readonly failingCount: number;
   /**
-   * The object's last 100 effects that have failed for good without `failed`, newest first. Absent if there are none.
+   * The object's last 100 effects that have failed permanently without a `failed` handler, newest first. Absent if
+   * there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
   /** Number of all such effects that are still listed. Absent if there are none. */
   readonly givenUpCount?: number;
 }
 
-/** An inspection on its way from a host. */
+/** An inspection as a host sends it. */
 export type EncodedInspection = Omit<
   ObjectInspection,
   "type" | "key" | "exists" | "state" | "waiting" | "failing" | "timers" | "expireAt" | "effects" | "givenUp"
@@ -453,8 +473,8 @@ export interface TaskSelection {
 
 export interface TaskRepair extends TaskSelection {
   /**
-   * `drop` takes failing tasks, `dropAll` also unfinished messages and effects, `dropGivenUp` only effects that were given
-   * up, `remove` objects with their tasks.
+   * `drop` removes failing tasks. `dropAll` also removes unfinished messages and effects. `dropGivenUp` removes only
+   * effects that were given up. `remove` removes objects together with their tasks.
    */
   readonly action: "retry" | "drop" | "dropAll" | "dropGivenUp" | "remove";
   readonly dryRun: boolean;
@@ -464,7 +484,9 @@ export interface TaskRepair extends TaskSelection {
 
 interface Cursor {
   readonly afterId: number;
-  /** A task that fails again gets a higher id, and is not taken a second time. */
+  /**
+   * The highest task id that the repair visits. A task that fails again gets a higher id, and so is not visited twice.
+   */
   readonly lastId: number;
   readonly afterKey: string | undefined;
 }
@@ -493,7 +515,10 @@ export interface ClosedTarget {
   readonly stops: number;
 }
 
-/** A page of an import. A record with `ifRevision` has a page of its own, so that the count tells what became of it. */
+/**
+ * A page of an import. A record with `ifRevision` has a page of its own, so that the count of written objects reveals
+ * its result.
+ */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
@@ -503,11 +528,14 @@ export interface ImportPage {
 
 /** What clients, the gRPC service and hosts know of an operation. */
 export interface OperationSpec<Argument = unknown, Result = unknown> {
-  /** The role that the caller needs. Only an operation that passes `authorize` or tells nothing may have role data. */
+  /**
+   * The role that the caller needs. Only an operation that is checked by `authorize`, or reveals nothing, may have role
+   * data.
+   */
   readonly role: "data" | "operate" | "admin";
   /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
   readonly level?: 3 | 4 | 7 | 8;
-  /** A web server may send it in the name of a user. It must pass `authorize`. */
+  /** A web server may send it on behalf of a user. It must pass `authorize`. */
   readonly isOpenToBrowsers?: true;
   /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
   readonly checksApp?: true;
@@ -532,7 +560,7 @@ type After<Key = string> = { readonly after: Key | undefined };
 export const OPERATIONS = {
   /** The name by which the host knows the caller. */
   caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
-  /** The next two ask a host, which needs no replica of the shard that the call names. */
+  /** This operation and the next one query a host, which needs no replica of the shard that the call names. */
   failedCalls: operation<{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]>({
     role: "admin",
     parse: fields(({ shardIds }) => ({ shardIds: Array.isArray(shardIds) ? shardIds : [] })),
@@ -549,7 +577,7 @@ export const OPERATIONS = {
     isOpenToBrowsers: true,
     parse: parseFollow,
   }),
-  /** `exists` in the name of a user, for which a web server needs only role web. Hosts before 0.5 lack it. */
+  /** `exists` on behalf of a user, for which a web server needs only role web. Hosts before 0.5 lack it. */
   exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
   /** A call that an effect makes. The operation returns the object's answer. */
   inside: operation<InsideMessage, unknown>({
@@ -575,7 +603,10 @@ export const OPERATIONS = {
     role: "admin",
     parse: fields(keyPageOf),
   }),
-  /** Clients before version 0.4 would pass effects that were given up on with their arguments as bytes. */
+  /**
+   * Given-up effects are included only on request, because clients before 0.4 would pass them on with undecoded
+   * arguments.
+   */
   inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
     role: "admin",
     parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
@@ -618,7 +649,7 @@ export const OPERATIONS = {
   import: operation<ImportPage, PageResult>({ role: "admin", parse: fields(importPageOf) }),
   /** Resolves to undefined below feature level 8. Hosts before 0.8 lack this operation and the next three. */
   importState: operation<ImportId, ImportState | undefined>({ role: "admin", parse: fields(importIdOf) }),
-  /** An empty `progress` deletes the note. */
+  /** Records the progress of an import. An empty `progress` deletes the record. */
   noteImport: operation<ImportId & Pick<ImportState, "progress">, undefined>({
     role: "admin",
     level: 8,
@@ -716,14 +747,14 @@ export const OPERATIONS = {
     })),
   }),
 
-  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
+  /** Refuses deliveries until `release`, or for about `forMs`. It cancels any other hold. */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
-  /** Resolves to true if the hold has lasted unbroken until its release. */
+  /** Resolves to true if the hold lasted without interruption until this release. */
   release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
-  /** Ends the pause of a copy from a backup. */
+  /** Ends the pause of a restored keyspace. */
   resume: operation<undefined, undefined>({ role: "admin", level: 3, parse: () => undefined }),
 
-  /** The three orders of a split (split.ts). Repeat `freeze` until it returns the sealed index. */
+  /** The three steps of a split (split.ts). Repeat `freeze` until it returns the sealed index. */
   freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
   /** Opens a child, or the parent of an aborted split. A `freeze` of this split that arrives later does nothing. */
   thaw: operation<SplitOrder, undefined>({ role: "admin", level: 4, parse: fields(splitOrderOf) }),
@@ -858,7 +889,10 @@ function parseInside(args: Uint8Array): InsideMessage {
   }
 }
 
-/** Callers with role data send these two, so even bytes that cannot be read are a wrong argument. */
+/**
+ * Decodes the request of `find` or `follow`. Any caller with role data can send these, so even undecodable bytes are
+ * reported as an invalid argument.
+ */
 function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
   let given: Plain;
   try {

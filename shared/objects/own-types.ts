@@ -1,14 +1,16 @@
 /**
  * The types with which a definition checks references to its own commands and effects, without any annotation.
  *
- * TypeScript settles a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
- * context of the first command would so settle the commands and effects before they are inferred. But the constraint of
- * a type parameter is only looked at when it is needed. So each command here is a generic function, whose `start`,
- * `cancel`, `schedule` and `ask` are type parameters. They are needed when the body is checked, after the inference.
+ * TypeScript fixes a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
+ * context of the first command would therefore fix the commands and effects before they are inferred. But the
+ * constraint of a type parameter is evaluated lazily. So each command here is a generic function, whose `start`,
+ * `cancel`, `schedule` and `ask` are type parameters. Their constraints are evaluated when the body is checked, after
+ * the inference.
  *
- * A `return` expression is checked during the inference. If it calls one of the four, `Own` becomes `unknown`, and only
- * names are checked. Likewise `ForDone`, if a `done` destructures or returns its result, which then needs an annotation.
- * This is why `defineObject` infers the same parts several times: the types that callers see never suffer.
+ * A `return` expression is checked during the inference. If it calls one of those four functions, `Own` becomes
+ * `unknown`, and only names are checked. The same happens to `ForDone` if a `done` destructures or returns its result,
+ * which then needs an annotation. That is why `defineObject` infers the same parts several times: the types that
+ * callers see are never degraded.
  */
 import type {
   AnswerOf,
@@ -29,7 +31,7 @@ import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
-/** Stands where a promise is refused, so that the compiler's error ends with the reason. */
+/** Replaces a rejected promise type, so that the compiler's error message ends with the reason. */
 export type NotAsync = "a command or query must not be async: do asynchronous work in an effect";
 
 /** Commands run synchronously, so one that returns a promise does not compile. */
@@ -93,8 +95,8 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * Fits a helper that takes a `CommandContext`, so that passing the context on needs none of the type parameters. Its own
- * four functions accept no call.
+ * A context that is assignable to `CommandContext`, so that passing it to a helper evaluates none of the type
+ * parameters. Its own `start`, `cancel`, `schedule` and `ask` accept no call.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;
@@ -111,8 +113,9 @@ interface HelperContext<State, Collections> extends CommandContext<State, Collec
 }
 
 /**
- * Hides `OwnParts` when TypeScript infers from the functions that it has passed, which would need their type parameters
- * in a circle. It then takes the constraint of `Flag`, which is `number`, and otherwise its default, which is 1.
+ * Hides `OwnParts` while TypeScript infers from the functions that it has already visited, because that would make
+ * their type parameters circular. In that phase TypeScript substitutes the constraint of `Flag`, which is `number`.
+ * Otherwise it uses the default, which is 1.
  */
 export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
@@ -121,7 +124,9 @@ type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
 export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonly<Record<number, WithTuples>>)[Flag];
 type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };
 
-/** `Known` has all that is settled before the first command, at once: settling a part later would settle `Own` too. */
+/**
+ * `Known` bundles everything that is fixed before the first command. Fixing one of its parts later would fix `Own` too.
+ */
 type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
   readonly start: S;
@@ -183,7 +188,7 @@ export interface OwnParts<
   /** Asynchronous work outside the object, such as a payment, by the names that `start` takes. */
   readonly effects?: {
     readonly [Name in EffectName]: EffectOptions & {
-      /** Does the work, at least once. A `Refusal` fails the effect at once; other errors are retried. */
+      /** Does the work, at least once. A `Refusal` fails the effect immediately; other errors are retried. */
       readonly run: (
         context: EffectContext & WithFrom,
         ...args: Described<At<EffectArgs, Name>, "output", never[]>

@@ -30,7 +30,10 @@ export interface CallId {
   readonly latestMs: number;
   /** The client has the answers to all of its commands up to this number, and never repeats them. 0: to none. */
   readonly confirmed: number;
-  /** Another `client` under which this command may have been sent. Its answer counts, too. @internal */
+  /**
+   * Another `client` under which this command may have been sent. An answer that is stored under it also counts.
+   * @internal
+   */
   readonly alias?: string;
 }
 
@@ -66,7 +69,10 @@ export interface ObjectAnswer {
   readonly index: Index;
 }
 
-/** Gets the end of each of several calls, exactly once. Its methods neither throw nor make further calls. @internal */
+/**
+ * Receives the result of each of several calls, exactly once. Its methods neither throw nor make further calls.
+ * @internal
+ */
 export interface Recipient {
   answer(position: number, answer: ObjectAnswer): void;
   fail(position: number, error: unknown): void;
@@ -84,7 +90,10 @@ export interface CallBatch extends Recipient {
   readonly timeoutMs: number | undefined;
   /** Like `fail` for each call, at the cost of one. No call of the batch may have ended. */
   failAll?(error: unknown): void;
-  /** Ends each of these queries with what `find` returns or throws, when there is memory for that. Never rejects. */
+  /**
+   * Completes each of these queries with what `find` returns or throws, when there is memory for the answer. Never
+   * rejects.
+   */
   lookUp<Query extends Positioned>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
 }
 
@@ -133,12 +142,12 @@ export interface ObjectCalls {
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** Stands in place of the type in a call of an operation on the whole shard (operations.ts). No type is empty. */
+/** Replaces the type in a call of an operation on the whole shard (operations.ts). No real type has an empty name. */
 export const OPERATION_TYPE = "";
 
 /**
- * Stands before the type of a call or watch that a web server makes in the name of a user. The sender needs role web,
- * and names the caller. No type has this character, so hosts of version 0.2 refuse the call.
+ * Prefixes the type in a call or watch that a web server makes on behalf of a user. The sender needs role web, and
+ * names the caller. No type has this character, so hosts of version 0.2 refuse the call.
  */
 export const BROWSER_MARK = "@";
 

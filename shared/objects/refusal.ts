@@ -1,11 +1,14 @@
-/** `Refusal`, the "no" of an application. Pages load this file too, so it imports nothing of Node. */
+/**
+ * `Refusal`, the error with which an application rejects a call. Browser clients load this file too, so it imports
+ * nothing from Node.
+ */
 import { isUnmarkedRefusal } from "../codec/older-peers.js";
 import { isError } from "../kinds.js";
 
 const CODE_CHARS_MAX = 200;
 /** Marks the refusals of all copies of this package. */
 const REFUSAL = Symbol.for("drumline.refusal");
-/** On the error for a wrong code, it holds the code and the data that were given. */
+/** A key on the TypeError for an invalid code. It holds the code and the data that were passed. */
 const INTENDED = Symbol.for("drumline.refusal.intended");
 
 function isCode(code: unknown): code is string {
@@ -68,8 +71,8 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
 }
 
 /**
- * The refusal that was meant by this error, even if its code is not valid; undefined for other errors. Effects take the
- * code from a provider's answer, so it may be a long text, a number, or missing.
+ * Returns the refusal that the application intended, even if its code is invalid; undefined for other errors. Effects
+ * often take the code from a provider's response, so it may be a long string, a number, or missing.
  */
 export function intendedRefusal(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
   if (!isError(error)) return undefined;

@@ -7,8 +7,8 @@ const RETRY_AFTER = Symbol.for("drumline.retryAfter");
 const GIVE_UP = Symbol.for("drumline.giveUp");
 
 /**
- * Thrown by the `run` of an effect when the other side has named the pause before the next attempt. The attempt counts
- * as failed. The next one begins no sooner than `ms` from now, whatever `retry` says.
+ * Thrown by the `run` of an effect when the external service has specified the delay before the next attempt. The
+ * attempt counts as failed. The next one begins no sooner than `ms` from now, whatever `retry` says.
  *
  * @example
  * ```ts
@@ -33,8 +33,8 @@ export class RetryAfter extends Error {
 }
 
 /**
- * Thrown by the `run` of an effect when no further attempt can help. `failed` runs at once, with the outcome "unknown",
- * the code "gave-up" and the reason as its message. If nothing can have happened, throw a `Refusal` instead.
+ * Thrown by the `run` of an effect when no further attempt can help. `failed` runs immediately, with the outcome
+ * "unknown", the code "gave-up" and the reason as its message. If nothing can have happened, throw a `Refusal` instead.
  *
  * @example
  * ```ts

@@ -55,10 +55,10 @@ export function isArgumentSchema(value: unknown): value is ArgumentSchema {
   return "~standard" in Object(value) || (typeof value === "function" && PRIMITIVE.test(String(value)));
 }
 
-/** True for a promise of any realm or library. Its rejection is ignored, because it would end the process. */
+/** True for a promise of any realm or library. Its rejection is ignored, because it would crash the process. */
 export function isPromised(value: unknown): value is PromiseLike<unknown> {
   if (typeof value !== "object" || value === null || typeof Reflect.get(value, "then") !== "function") return false;
-  // Other objects with `then` are left alone: a query builder starts its query there.
+  // Do not touch other thenables: a query builder, for example, would start its query.
   if (types.isPromise(value)) value.catch(() => {});
   return true;
 }
@@ -90,7 +90,8 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
   }
   const result = schema["~standard"].validate(value);
   if (!isPromised(result)) return result;
-  // After any exception zod tries again asynchronously. Its own synchronous method tells the two causes apart.
+  // After any exception, zod retries asynchronously. Its synchronous method shows whether the schema threw or is really
+  // asynchronous.
   try {
     if ("safeParse" in schema && typeof schema.safeParse === "function") schema.safeParse(value);
   } catch (thrown) {

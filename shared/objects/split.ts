@@ -1,11 +1,11 @@
-/** The orders of a split, as masters give them to a shard of objects (docs/internals/splitting.md). */
+/** The requests with which masters drive the split of an object shard (docs/internals/splitting.md). */
 
 import { SLOTS } from "../codec/slots.js";
 import { invalid } from "../input/arguments.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
 import type { Plain } from "./value.js";
 
-/** Split ids rise from 1. An order of a split that has ended changes nothing. */
+/** Split ids increase from 1. A request for a split that has ended changes nothing. */
 export interface SplitOrder {
   readonly splitId: number;
 }
@@ -30,7 +30,7 @@ export interface Freezing {
 export interface InheritedAttempts {
   /** False while a shard that should get them is frozen. They must then be sent again. */
   readonly isApplied: boolean;
-  /** The tasks of the claims that still hold. */
+  /** The ids of the tasks whose claims are still valid. */
   readonly running: readonly number[];
 }
 

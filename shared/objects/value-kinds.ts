@@ -1,5 +1,5 @@
 /**
- * Tells the kinds of an application's values apart, and finds what their bytes (value.ts) would lack.
+ * Classifies an application's values, and finds what their encoding (value.ts) would lose.
  *
  * Invariant: no check depends on the identity of a class or prototype, because a value may come from another realm,
  * such as the `vm` context of a test runner. A comparison with this realm's class is only a shortcut.
@@ -11,7 +11,7 @@ export type Plain = Record<string, unknown>;
 /** A plain object or an array: the parts of a state that are changed in place. */
 export type Tree = Plain | unknown[];
 
-/** What the bytes of a value would lack. */
+/** What the encoding of a value would lose. */
 export interface Loss {
   /** The property that is lost; undefined if the value itself is at fault. */
   readonly key?: string | symbol;
@@ -20,7 +20,10 @@ export interface Loss {
 
 /** The last index of an array. A greater number is the name of an ordinary property. */
 const INDEX_MAX = 2 ** 32 - 2;
-/** Steps at each end of a long place, and characters of one step. The text of a failure is cut at its end. */
+/**
+ * A long path is shown with this many steps at each end, and characters per step, because error texts are truncated at
+ * their end.
+ */
 const STEPS_SHOWN = 5;
 const STEP_CHARS_MAX = 40;
 
@@ -72,7 +75,10 @@ function classNameOf(prototype: object | null): unknown {
   return prototype && Object.getOwnPropertyDescriptor(prototype, "constructor")?.value?.name;
 }
 
-/** Looks at the value itself, not at its parts. Undefined if nothing is lost, or the value is of no permitted kind. */
+/**
+ * Checks only the value itself, not its nested parts. Undefined if nothing would be lost, or if the value is of an
+ * unsupported kind.
+ */
 export function lossOf(value: object): Loss | undefined {
   if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
   if (isPlain(value)) return propertyLoss(value, false);
@@ -90,7 +96,7 @@ function classLoss(value: object, type: { readonly name: string; readonly protot
 
 /**
  * Fake timers replace the global class by a subclass. Its instances count as plain, also after the timers are removed:
- * those of Sinon, Jest and Vitest name the real class in a hidden property `constructor`.
+ * the fake dates of Sinon, Jest and Vitest name the real class in a hidden property `constructor`.
  */
 function dateLoss(date: Date): Loss | undefined {
   const own = Object.getOwnPropertyDescriptor(date, "constructor");
@@ -116,7 +122,10 @@ function propertyLoss(value: object, isArray: boolean): Loss | undefined {
   return key && { key, reason: "has a symbol as its key, which is not stored: use a string" };
 }
 
-/** Listing the keys makes a string for each byte. The comparison with a bare view finds other keys without that. */
+/**
+ * Detects extra properties by comparing with a plain view, because listing the keys would create a string for each
+ * byte.
+ */
 function bytesLoss(bytes: Uint8Array): Loss | undefined {
   const bare = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isDeepStrictEqual(bytes, Object.setPrototypeOf(bare, Object.getPrototypeOf(bytes)))) return undefined;
@@ -127,7 +136,7 @@ function extra(key: string | symbol | undefined, owner: string): Loss | undefine
   return key === undefined ? undefined : { key, reason: `is a property of ${owner}, which stores only its elements` };
 }
 
-/** Writes the keys from a value to one of its parts as code would: `.items[2].due`. */
+/** Formats the path from a value to one of its parts like code: `.items[2].due`. */
 export function placeOf(keys: readonly unknown[]): string {
   if (keys.length <= 2 * STEPS_SHOWN + 1) return keys.map(stepOf).join("");
   return `${placeOf(keys.slice(0, STEPS_SHOWN))}…${placeOf(keys.slice(-STEPS_SHOWN))}`;

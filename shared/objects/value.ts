@@ -63,14 +63,20 @@ export const DEPTH_MAX = 100;
 const SHORT_TEXT = 40;
 const SHORT_READ = 8;
 const SHORT_COPY = 32;
-/** First size of a buffer. Most arguments are small, and small buffers come from a pool that must last. */
+/**
+ * Initial sizes of a buffer. Most arguments are small, and small buffers come from a pool, which larger sizes would use
+ * up sooner.
+ */
 const FIRST_BYTES = 256;
 const SMALL_BYTES = 64;
 
-/** In V8: of a string, of an object or array, and of each of its parts. */
+/** Minimum heap sizes in V8, in bytes: of a string's header, of an object or array, and of each of its elements. */
 const LEAST_HEAP = { header: 16, container: 24, part: 8 };
 
-/** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
+/**
+ * Far above all limits of objects. It stops the encoding of a huge sparse array, or of a value that references the same
+ * parts many times.
+ */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
 const ALLOWED =
   "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Date, Uint8Array, Map or Set";
@@ -79,9 +85,9 @@ const ALLOWED =
 export interface Encoding {
   /** Keeps dictionaries and the holes of arrays. Only for readers of version 0.3 or later. */
   readonly exact: boolean;
-  /** Refuses a value of which something else would be lost, such as a getter. Otherwise that is left out. */
+  /** Rejects a value if the encoding would lose anything else, such as a getter. Without it, such parts are omitted. */
   readonly strict: boolean;
-  /** Gives the present content of an object, which is faster than reading it through a proxy. */
+  /** Returns the current content of an object, which is faster than reading it through a proxy. */
   readonly draft: { contentOf(value: object): object } | undefined;
 }
 
@@ -103,7 +109,7 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
-/** `level` is as in `ValueWriter.begin`. */
+/** Like `encodeValue`, with a given encoding. For `level`, see `ValueWriter.begin`. */
 export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
@@ -119,7 +125,7 @@ export function mayHoldDate(bytes: Uint8Array): boolean {
   return bytes.includes(Tag.Date);
 }
 
-/** True if the encoded value holds a Date. Bytes that are no value hold none. */
+/** True if the encoded value holds a Date. False for bytes that are not a valid value. */
 export function holdsDate(bytes: Uint8Array): boolean {
   try {
     return mayHoldDate(bytes) && datesIn(decodeValue(bytes)).length > 0;
@@ -129,7 +135,7 @@ export function holdsDate(bytes: Uint8Array): boolean {
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT with the place if a shard at this feature level cannot store the encoded value. */
+/** Throws DL_ERR_INVALID_ARGUMENT with the path if a shard at this feature level cannot store the encoded value. */
 export function checkLevel(bytes: Uint8Array, what: string, level: number): void {
   if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT, level);
 }
@@ -163,7 +169,7 @@ export function readTree(reader: ValueReader): Tree {
   throw new MalformedError("a state is not a plain object or an array");
 }
 
-/** Like `readTree`, but makes no state. Returns what `skipValue` does. */
+/** Like `readTree`, but does not build the state. Returns the result of `skipValue`. */
 export function skipTree(reader: ValueReader): number {
   const start = reader.offset;
   const tag = reader.u8();
@@ -181,7 +187,7 @@ export class ValueWriter {
   #encoding = PORTABLE;
   #level = FEATURE_LEVEL;
   readonly #bytesMax: number;
-  /** Keys from the outermost value to the present one, and the values that have these keys. */
+  /** Keys from the outermost value to the current one, and the values that have these keys. */
   readonly #path: unknown[] = new Array(2);
   readonly #owners: object[] = new Array(2);
 
@@ -192,8 +198,8 @@ export class ValueWriter {
   }
 
   /**
-   * Starts anew. `what` names the value in the message of an error. A value that goes into a log must have the feature
-   * `level` of its shard, so that what the shard cannot store is refused.
+   * Starts a new value. `what` names the value in the message of an error. A value that goes into a log must have the
+   * feature `level` of its shard, so that what the shard cannot store is refused.
    */
   begin(what: string, encoding = PORTABLE, level = FEATURE_LEVEL): this {
     this.#level = level;
@@ -238,7 +244,7 @@ export class ValueWriter {
     return bytes;
   }
 
-  /** Leaves room for a u32 length, and returns the start for `endFrame`. */
+  /** Reserves space for a u32 length, and returns the start for `endFrame`. */
   beginFrame(): number {
     this.#room(4);
     this.#length += 4;
@@ -426,7 +432,7 @@ export class ValueWriter {
     this.u8(Tag.Date).#number(timeMs);
   }
 
-  /** Throws if something of the value that is written next would be lost. */
+  /** Throws if the encoding would lose part of the value that is written next. */
   checkWhole(value: object): void {
     const loss = lossOf(value);
     if (loss !== undefined) throw this.#refusal(loss.reason, loss.key);
@@ -471,14 +477,17 @@ export class ValueWriter {
     this.leave();
   }
 
-  /** A cycle shows as a value that is too deep or too large, so it is looked for first. */
+  /**
+   * Builds the error. It checks for a cycle first, because a cycle first shows up as a value that is too deep or too
+   * large.
+   */
   #refusal(reason: string, key?: string | symbol): OpError {
     const path = this.#path.slice(1, this.#depth + 1);
     const owners = this.#owners.slice(0, this.#depth);
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
     const place = placeOf(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
     const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
-    // A path reads as code after "state", but would look like a part of a method's name.
+    // After "state", a path reads naturally as code. After a method's name, it would look like part of that name.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
     return invalid(`${this.#what}${gap}${place} ${text}`);
   }
@@ -537,7 +546,8 @@ export class ValueReader {
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
     } while (byte >= 0x80);
-    // After many empty bytes the scale is Infinity and the value NaN, which as a length would pass every later check.
+    // After many zero continuation bytes, `scale` is Infinity and `value` is NaN. As a length, NaN would pass every
+    // later check.
     if (value <= Number.MAX_SAFE_INTEGER) return value;
     throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
@@ -586,7 +596,7 @@ export class ValueReader {
     const b = this.#bytes;
     if (length === 0) return "";
     if (length > SHORT_READ || at + SHORT_READ > b.length) return b.toString("latin1", at, at + length);
-    // Two strings for any length, where appending would make one for each character.
+    // This creates two strings for any length, whereas appending would create one per character.
     return eightCharacters(b, at).slice(0, length);
   }
 
@@ -649,7 +659,7 @@ export class ValueReader {
     }
   }
 
-  /** Passes over a text or bytes, and returns the offset at which they begin. */
+  /** Skips a string or byte array, and returns the offset at which its content begins. */
   skipBlob(): number {
     const start = this.#at + 1;
     const length = this.#bytes[start - 1] ?? 0;
@@ -659,8 +669,8 @@ export class ValueReader {
   }
 
   /**
-   * Passes over a value without making it, and refuses what `value` refuses. Returns the bytes that the value would take
-   * of the heap at least.
+   * Skips a value without building it, and rejects the same input as `value`. Returns a lower bound for the heap size
+   * of the decoded value.
    */
   skipValue(depth = 0): number {
     const tag = this.u8();
@@ -677,7 +687,10 @@ export class ValueReader {
     return 0;
   }
 
-  /** A character of several bytes in UTF-8 may take half as many in the heap. */
+  /**
+   * Skips a string, and returns a lower bound for its heap size. A multi-byte character may take half as many bytes in
+   * the heap as in UTF-8.
+   */
   #skipText(): number {
     const start = this.skipBlob();
     const length = this.#at - start;

@@ -10,8 +10,8 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
 
 /**
- * Node has no function that leaves all storages. A resource holds what it has inherited under symbols with these names:
- * one for each storage up to Node 22, and one for all from Node 24 on.
+ * Node has no function that exits all storages. An AsyncResource keeps its inherited stores under symbols with these
+ * names: one per storage up to Node 22, and one for all from Node 24 on.
  */
 const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 
@@ -37,7 +37,8 @@ export function inEmptyContext<T>(run: () => T): T {
 /** Warns if a version of Node keeps its stores under other names. */
 export function checkEmptyContext(): void {
   const probe = new AsyncLocalStorage<true>();
-  // Up to Node 22, using a storage slows down all promises of the process. There the storage has its symbol as a field.
+  // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those
+  // versions, the storage exposes its symbol as a field.
   if (Object.values(probe).some(isInherited)) return;
   const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
   probe.disable();

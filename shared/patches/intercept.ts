@@ -1,9 +1,10 @@
 /**
- * Takes the requests of one path from an HTTP server, before any listener sees them. A listener could not do that,
- * because all others would answer too: most WebSocket libraries accept or destroy every upgrade.
+ * Intercepts the requests for one path of an HTTP server, before any listener sees them. An ordinary listener could not
+ * do that, because the other listeners would answer too: most WebSocket libraries accept or destroy every upgrade.
  *
- * Invariant: all other requests go as they would without this file. So the server keeps no `upgrade` listener of ours.
- * While it has one, Node emits no `request` for `Upgrade: h2c`, and libraries leave unknown paths to that listener.
+ * Invariant: all other requests behave as they would without this file. So Drumline never leaves an `upgrade` listener
+ * on the server. While a server has one, Node emits no `request` for `Upgrade: h2c`, and libraries leave unknown paths
+ * to that listener.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
@@ -23,8 +24,8 @@ export interface Handlers {
 type Claim = (request: IncomingMessage) => boolean;
 
 /**
- * Takes the WebSockets of the path, and GET and HEAD of `client.js` below it. Returns the function that ends it. Throws
- * DL_ERR_INVALID_ARGUMENT if the path is taken.
+ * Intercepts the WebSockets of the path, and GET and HEAD of `client.js` below it. Returns a function that undoes this.
+ * Throws DL_ERR_INVALID_ARGUMENT if the path is already attached.
  */
 export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: Handlers): () => void {
   if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });
@@ -48,7 +49,7 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
   const before = server.emit;
   const emit = (event: string, ...args: unknown[]): boolean => {
     const request = args[0] as IncomingMessage;
-    // Without this header a request is no upgrade for Node, whatever the patch does.
+    // Without this header, Node does not treat the request as an upgrade, regardless of the patch.
     if (event === "request" && !hasWarned && isPage(request) && /upgrade/i.test(request.headers.connection ?? "")) {
       hasWarned = true;
       warnNoEffect(`Taking the WebSockets of ${path}`, "a page has reached the server's routes, and cannot connect");
@@ -74,7 +75,7 @@ function pathOf({ url = "" }: IncomingMessage): string {
   return url.split("?", 1)[0] ?? "";
 }
 
-/** Calls `claim` just before Node decides whether a request is an upgrade. Returns the function that ends it. */
+/** Calls `claim` just before Node decides whether a request is an upgrade. Returns a function that undoes this. */
 function claimUpgrades(server: Server, claim: Claim): () => void {
   const before: unknown = Reflect.get(server, "shouldUpgradeCallback");
   if (typeof before !== "function") return claimInParsers(server, claim);
@@ -87,7 +88,7 @@ function claimUpgrades(server: Server, claim: Claim): () => void {
 
 /**
  * For the versions of Node without `shouldUpgradeCallback`. They decide in `onIncoming` of the connection's parser, by
- * the number of listeners. Connections that are open already are left out: a browser opens a new one for a WebSocket.
+ * the number of listeners. Connections that are already open can be ignored: a browser opens a new one for a WebSocket.
  */
 function claimInParsers(server: Server, claim: Claim): () => void {
   const onConnection = (socket: Duplex): void => {

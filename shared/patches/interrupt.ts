@@ -12,7 +12,7 @@ export function blameRunningEffect(): void {
   evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);
 }
 
-/** Ends the process without calling a listener. */
+/** Exits the process without calling any listener. */
 export function exitMainThread(code: number): void {
   evaluate(`process.reallyExit(${code})`);
 }

@@ -3,7 +3,7 @@
  * checks that it works, and has a section in docs/reference/patches.md. A process that only calls `connect` gets none.
  */
 
-/** A warning of the process, not of a logger: the cause is Node, its flags or another library. */
+/** Emits a process warning instead of logging, because the cause is Node, its flags or another library. */
 export function warnNoEffect(patch: string, consequence: string): void {
   const text = `${patch} has no effect in this process: ${consequence}. See docs/reference/patches.md of drumline`;
   process.emitWarning(text, "DrumlineWarning");

@@ -1,15 +1,16 @@
 /**
- * Keeps the errors in the async context of an effect from the process.
+ * Keeps unhandled errors in the async context of an effect from reaching the process's handlers.
  *
- * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's
- * own listeners from ending the process. So `process.emit` is wrapped, from the first effect of a process on. Outside an
- * effect, the wrapper passes everything on.
+ * A listener for uncaught errors would change what happens to all other errors, and could not stop the application's
+ * own listeners from exiting the process. So `process.emit` is wrapped when the process runs its first effect. Outside
+ * an effect, the wrapper passes everything through.
  *
- * Libraries such as signal-exit assign to `process.emit` at any time, and put back what they saw at their import. So the
- * property is an accessor, which wraps whatever is assigned. Each function gets a wrapper of its own: a library calls
- * the value that it has replaced, and one wrapper for all would call that library again.
+ * Libraries such as signal-exit assign to `process.emit` at any time, and restore the value that they saw when they
+ * were imported. So the property is an accessor, which wraps whatever is assigned. Each assigned function gets its own
+ * wrapper: a library calls the value that it has replaced, and a shared wrapper would call that library again in a
+ * loop.
  *
- * All copies of the package in a process share one storage, so the form of `Store` must not change.
+ * All copies of the package in a process share one storage, so the shape of `Store` must not change.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
@@ -26,7 +27,10 @@ export interface Store<Scope> {
 export type Storage<Scope> = AsyncLocalStorage<Store<Scope> | undefined>;
 type Callable = (...args: never[]) => unknown;
 
-/** A wrapper has itself under this key. A library may copy the properties of a function to its own wrapper. */
+/**
+ * A wrapper stores itself under this key. A flag would not do, because a library may copy a function's properties to
+ * its own wrapper.
+ */
 const WRAPPER = Symbol.for("drumline.wrapper");
 /** Before version 24, Node has left the context of a microtask when it reports its exception. */
 const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;

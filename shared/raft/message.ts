@@ -248,7 +248,10 @@ export interface RecallRespMessage extends Header<typeof HostMessageType.RecallR
   readonly verdict: RecallVerdict;
 }
 
-/** Asks a voter how its state machine keeps up. Sent by a replica whose own does not, from wire version 3. */
+/**
+ * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags. Needs wire version
+ * 3.
+ */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
 export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyResp> {
   readonly applied: Index;

@@ -16,7 +16,7 @@ export interface RestRow {
   readonly memberId: ReplicaId;
 }
 
-/** Not about quiescent shards: the heap of the sender is full, or has room again. */
+/** Not about quiescent shards: the heap of the sender is full, or has free space again. */
 export interface HeapPulse {
   readonly kind: "heap";
   readonly isFull: boolean;
@@ -36,7 +36,8 @@ export type HostPulse =
       readonly rows: readonly RestRow[];
     }
   /**
-   * Answer to `held`: the rows of shards that the sender does not lead as quiescent. Without rows it answers a digest:
-   * the sender is alive, but sends the receiver no digests, because it knows of no quiescent shard between them.
+   * Answer to `held`: the rows of shards that the sender does not lead as quiescent. Without rows, it answers a digest
+   * instead. It then means that the sender is alive, but sends no digests to the receiver, because it knows of no
+   * quiescent shard that they share.
    */
   | { readonly kind: "stale"; readonly rows: readonly RestRow[] };

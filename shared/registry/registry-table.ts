@@ -34,7 +34,7 @@ export class RegistryTable {
     return this.#revision;
   }
 
-  /** Rises with each change of a host or shard. */
+  /** Increases with each change of a host or shard. */
   get changes(): number {
     return this.#changes;
   }
@@ -62,14 +62,14 @@ export class RegistryTable {
     return this.#shards;
   }
 
-  /** Takes a part of the registry that masters have published or returned. */
+  /** Applies a part of the registry that masters have published or returned. */
   take(view: RegistryView): void {
     this.#put(view);
     const named = new Set(view.shards.map((shard) => shard.shardId));
     for (const shardId of this.#covered(view)) if (!named.has(shardId)) this.#removeShard(shardId);
   }
 
-  /** Takes the changes of another registry. */
+  /** Applies the changes of another registry. */
   apply(change: RegistryChange): void {
     this.#put(change);
     for (const shardId of change.removedShardIds) this.#removeShard(shardId);
@@ -106,7 +106,7 @@ export class RegistryTable {
   }
 
   /**
-   * Takes a replica's report of the leader. Ignores a report without leader (0), because the last known one is still
+   * Applies a replica's report of the leader. Ignores a report without leader (0), because the last known one is still
    * the best guess.
    */
   learnLeader(shardId: ShardId, leader: KnownLeader): void {

@@ -1,4 +1,4 @@
-/** Sizes and the progress of copies as text for people. */
+/** Formats sizes and the progress of snapshot transfers for display. */
 import type { CopyProgress } from "../types/control.js";
 import { spanText } from "./duration.js";
 
@@ -15,7 +15,7 @@ export function bytesText(bytes: number): string {
   return `${power > 0 && scaled < 9.95 ? scaled.toFixed(1) : Math.round(scaled)} ${UNITS[power]}`;
 }
 
-/** Estimated from the speed so far; 0 if unknown. */
+/** The remaining time of a snapshot transfer, estimated from its speed so far; 0 if unknown. */
 export function copyLeftMs({ sentBytes, totalBytes, bytesPerSecond }: CopyProgress): number {
   const leftBytes = totalBytes - sentBytes;
   return leftBytes <= 0 || bytesPerSecond === 0 ? 0 : Math.ceil(leftBytes / bytesPerSecond) * 1_000;

@@ -8,7 +8,7 @@ import { isError } from "../kinds.js";
 
 /** Errors in one description: the thrown one, its causes, and the members of an AggregateError. */
 export const LINKS_MAX = 8;
-/** Members of one AggregateError, so that its cause has room, too. */
+/** Maximum number of members that are shown of one AggregateError, so that its cause also fits. */
 const MEMBERS_MAX = 3;
 /** Maximum number of causes that are visited in search of the root cause. */
 const DEPTH_MAX = 100;
@@ -100,7 +100,7 @@ function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unkn
   let cause = causeOf(thrown);
   if (cause === undefined || seen.has(cause) || links.length >= LINKS_MAX) return;
   let skipped = 0;
-  // The last place goes to the root cause.
+  // Reserve the last link for the root cause.
   while (links.length === LINKS_MAX - 1 && skipped < DEPTH_MAX) {
     const next = causeOf(cause);
     if (next === undefined || seen.add(cause).has(next)) break;
@@ -141,7 +141,9 @@ function codesOf(thrown: unknown): (readonly [string, string | number])[] {
   ];
 }
 
-/** The body of an HTTP error is often thrown as it is, with the reason under `error`. */
+/**
+ * Returns the cause. Applications often throw the body of an HTTP error unchanged, which has its reason under `error`.
+ */
 function causeOf(thrown: unknown): unknown {
   return read(thrown, "cause") ?? (isErrorSafely(thrown) ? undefined : read(thrown, "error")) ?? undefined;
 }

@@ -9,31 +9,31 @@ export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "
 
 /** Why a replica refuses writes. */
 export interface WriteRefusal {
-  /** "deletions" also covers other writes that add nothing. */
+  /** "deletions" also allows other writes that add no data. */
   readonly accepts: "deletions" | "nothing";
-  /** "log": it cannot shrink. "memory": that of the process, outside of the heap. */
+  /** "log": the log is full and cannot shrink. "memory": the process's memory outside the heap is full. */
   readonly cause: "log" | "disk" | "heap" | "memory";
   /** The host of another member whose heap or memory is full. Empty if the cause is on the replica's own host. */
   readonly peerId: HostId;
-  /** False if it also stores no entries from a leader on another host. */
+  /** False if the replica also refuses entries from a leader on another host. */
   readonly takesEntries: boolean;
 }
 
-/** The answer for the objects of one shard, who ask before they run code of the application. */
+/** Says which writes a shard accepts. The object runtime checks it before it runs application code. */
 export interface ShardCapacity {
   accepts(): Accepts;
-  /** Returns the error for a write that is not accepted. A leader looks for a voter with room. */
+  /** Returns the error for a write that is not accepted. A leader also looks for a voter with free capacity. */
   refuse(): OpError;
-  /** False if too many bytes are under way for a command with arguments of this size. */
+  /** False if too many bytes are in flight to accept a command with arguments of this size. */
   hasRoom(bytes: number): boolean;
-  /** Calls `resume` whenever there may be room again, until it returns false. */
+  /** Calls `resume` whenever capacity may have been freed, until it returns false. */
   wait(resume: () => boolean): void;
 }
 
-/** Writes up to this size pass larger ones that are held back. */
+/** Writes up to this size may overtake larger writes that are waiting. */
 export const SMALL_WRITE_BYTES = 64 * 1024;
 
-/** For a write that finds no room, and does not wait for it. */
+/** The error for a write that exceeds the budget of bytes in flight, and does not wait. */
 export function underWayError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
@@ -46,16 +46,19 @@ export const UNLIMITED: ShardCapacity = {
   wait() {},
 };
 
-/** The method of a state machine of Drumline that tells whether a command may be proposed while only deletions are. */
+/**
+ * A method of Drumline's own state machines. It says whether a command may be proposed while the shard accepts only
+ * deletions.
+ */
 export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 
 /**
- * The method of a machine of objects that tells whether its file takes writes without growing. Only machines that have it
- * delete on the reserve of a disk; others write until the log is full.
+ * A method of the objects' state machine. It says whether its file can take writes without growing. Only machines with
+ * this method are restricted to deletions while the disk reserve is in use; others keep writing until the log is full.
  */
 export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
 
-/** The machines of applications have neither method. */
+/** Custom state machines have neither method. */
 export interface DeletingMachine {
   [ONLY_DELETES]?(command: Uint8Array): boolean;
   [HAS_FREE_PAGES]?(): boolean;

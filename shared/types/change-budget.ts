@@ -1,7 +1,8 @@
 /**
- * One budget for the changes that the stores on disk of a host have not committed yet. A change takes memory twice: in
- * the heap until its commit, and as a copy of its page in LMDB. LMDB keeps the copies of its largest transaction until
- * the file is closed, so no store can borrow pages from another. The heap is shared only once it is scarce.
+ * One budget for the uncommitted changes of all on-disk stores of a host. A change takes memory twice: in the heap
+ * until its commit, and as a copy of its page in LMDB. LMDB keeps the page copies of its largest transaction until the
+ * file is closed, so no store can borrow from another store's share of pages. The heap budget is divided into shares
+ * only once it is used up.
  *
  * Invariant: the budget only decides when a store commits, and never what an entry does.
  */
@@ -13,13 +14,13 @@ const SHARE_BYTES_MIN = 64 * 1024;
 /** Larger transactions would block the event loop for too long. */
 export const TRANSACTION_BYTES_MAX = 2 * MIB;
 const PAGE_BYTES = 4_096;
-/** What a record takes of its page besides key and value. */
+/** The overhead of a record in its page, besides key and value. */
 const RECORD_BYTES = 32;
 
 export interface ChangeAccount {
   /**
-   * Records the changes that the store holds, and returns them as a part of its share. The store commits from 1 on, and
-   * waits for the commit in progress from 2 on.
+   * Records the size of the store's uncommitted changes, and returns it as a fraction of the store's share. At 1 or
+   * more, the store commits. At 2 or more, it also waits for the commit in flight.
    */
   weigh(heapBytes: number, pageBytes: number): number;
   close(): void;
@@ -56,12 +57,15 @@ export class ChangeBudget {
   }
 }
 
-/** The pages that changes of random keys copy: one each, but no more than a store of this size has. */
+/** The bytes of pages that LMDB copies for changes to random keys: one page per change, but at most the whole store. */
 export function changedPageBytes(changes: number, storeBytes: number): number {
   return Math.min(changes * PAGE_BYTES, storeBytes);
 }
 
-/** The same for one record of a snapshot, whose keys rise. LMDB does not keep the copy of a value of several pages. */
+/**
+ * The same for one record of a snapshot, whose keys are in ascending order. LMDB does not keep the copy of a value that
+ * spans several pages.
+ */
 export function loadedPageBytes(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);
 }

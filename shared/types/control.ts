@@ -54,7 +54,7 @@ export interface ClusterInfo {
   readonly split?: SplitReport | undefined;
   /** Set while the replica refuses writes for lack of disk or memory. Hosts before 0.7 do not report it. */
   readonly refusal?: WriteRefusal | undefined;
-  /** Set from a start after a crash, until its data on disk is checked. It leads only if no checked voter can. */
+  /** Set after a crash, until the replica's data on disk is checked. It leads only if no checked voter can. */
   readonly unchecked?: boolean | undefined;
 }
 
@@ -64,12 +64,12 @@ export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born"] as
 /** See docs/internals/splitting.md. Only an open shard takes commands. */
 export type SplitPhase = (typeof SPLIT_PHASES)[number];
 
-/** The part that a shard has in a split, as far as a replica has applied. */
+/** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
-  /** The last split of which it has had an order; 0 if there was none. */
+  /** The last split for which it has applied a request; 0 if there was none. */
   readonly splitId: number;
   readonly phase: SplitPhase;
-  /** Only of a retired shard, for masters that have lost the split. */
+  /** Set only for a retired shard, so that masters that have lost their record of the split can recover it. */
   readonly children?: readonly ChildSlots[];
 }
 
@@ -79,14 +79,14 @@ export interface ChildSlots {
   readonly firstSlot: number;
 }
 
-/** Why a replica that runs does not apply the entries of its shard in time, or should not serve it. */
+/** Why a running replica does not apply its shard's entries in time, or should not serve the shard. */
 export interface ApplyTrouble {
   /**
-   * - stalled: for some seconds it has stood at an entry that another voter has applied.
+   * - stalled: it has made no progress for several seconds, at an entry that another voter has applied.
    * - slow: its entries keep waiting much longer than those of another voter.
-   * - stuck: for some seconds it has stood at an entry, and is not known to be at fault. The command may hang on all
-   *   replicas, or a snapshot may hold up the leader.
-   * - damaged: data of its state machine does not have its checksum. Its log is sound, so it goes on voting.
+   * - stuck: it has made no progress for several seconds, but is not known to be at fault. The command may hang on all
+   *   replicas, or a snapshot may be delaying the leader.
+   * - damaged: data of its state machine fails its checksum. Its log is intact, so it continues to vote.
    */
   readonly kind: "stalled" | "slow" | "stuck" | "damaged";
   /** The first and the last entry of the update at which the trouble began. They differ for a batch. */
@@ -96,11 +96,11 @@ export interface ApplyTrouble {
   readonly canRestart: boolean;
   /** Only if damaged: what was found, with the name of the file. */
   readonly damage?: string;
-  /** Only if damaged: true while no other voter is sound, so that it serves what it can read. */
+  /** Only if damaged: true while no other voter is healthy, so that this replica keeps serving what it can read. */
   readonly servesOn?: boolean;
 }
 
-/** Continues "the replica is …". */
+/** Completes the sentence "the replica is …". */
 export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
   if (kind === "damaged")
     return `damaged (${damage})${servesOn ? ", and keeps serving because no other voter is healthy" : ""}`;
@@ -136,7 +136,10 @@ export interface ShardLoad {
   readonly copiedBytes?: number;
 }
 
-/** The figures of a shard that decide the pause and the room of its split, besides its size. */
+/**
+ * The figures, besides its size, that determine how long a shard's split pauses it and how much capacity the split
+ * needs.
+ */
 export type SplitLoad = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */
@@ -221,8 +224,8 @@ export interface NodeHostInfo {
   readonly highestMasterLineage: number;
   readonly highestMasterTerm: Term;
   /**
-   * Error code and reason why no replica of this directory may run, because it is an old copy or in use twice. Empty if
-   * there is none.
+   * The error code and the reason why no replica in this directory may run: it is an outdated copy, or two processes
+   * use it. Empty if there is no such fault.
    */
   readonly directoryFault: string;
   /** WAL sequence found when this incarnation started. */
@@ -364,7 +367,7 @@ export type HostAction =
     }
   /** First start of a member that was added later. */
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
-  /** Restarts a replica that has data on this host. A running replica is left alone, unless its update hangs. */
+  /** Restarts a replica that has data on this host. A running replica is not affected, unless its update hangs. */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
   | { readonly kind: "joinWitness"; readonly replicaId: ReplicaId; readonly settings: ReplicaSettings }
@@ -387,7 +390,7 @@ export type HostAction =
       /** Minimum lineage of the new membership. */
       readonly lineage: number;
     }
-  /** Orders to a shard of objects, which this replica proposes. */
+  /** Requests for a split of an object shard, which this replica proposes. */
   | { readonly kind: "freeze" | "thaw"; readonly replicaId: ReplicaId; readonly splitId: number }
   | {
       readonly kind: "retire";
@@ -397,7 +400,7 @@ export type HostAction =
     }
   /**
    * First start of the replicas of new shards, which are made from this host's sealed replica of their parent. The
-   * request and `replicaId` name the first child, so that an order to the parent does not wait for this request.
+   * request and `replicaId` name the first child, so that a request to the parent does not wait for this request.
    */
   | {
       readonly kind: "createChildren";
@@ -436,7 +439,7 @@ export interface NewChild {
   /** Both ends are included. */
   readonly firstSlot: number;
   readonly lastSlot: number;
-  /** This replica campaigns at once. The others wait for an election timeout. */
+  /** This replica campaigns immediately. The others wait for an election timeout. */
   readonly leadsFirst: boolean;
 }
 
@@ -560,9 +563,9 @@ export interface RegistryShard {
   readonly replicas: readonly { readonly replicaId: ReplicaId; readonly hostId: HostId; readonly role: Role }[];
   /** Absent if the shard belongs to no keyspace. */
   readonly slots?: ShardSlots;
-  /** In place of `slots` if the keyspace is a copy from a backup. Clients of version 0.2 do not see it. */
+  /** Replaces `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see it. */
   readonly copySlots?: ShardSlots;
-  /** In place of `slots` after a split: the slots that the shard had. It forwards calls to the shards that have them. */
+  /** Replaces `slots` after a split: the slots that the shard had. It forwards calls to the shards that have them. */
   readonly retiredSlots?: ShardSlots;
 }
 

@@ -1,19 +1,21 @@
-/** What a host knows about the room on its disk. */
+/** What a host knows about the free space on its disk. */
 import { LIMITS } from "../limits.js";
 
-/** Both parts of the reserve have this size on the smallest disks, and their share of larger ones up to a limit. */
+/** The size of one part of the disk reserve: its share of the disk, but at least 2 MiB and at most `bytesMax`. */
 export function reservePart(shareBytes: number, bytesMax: number): number {
   return Math.max(2 * 1024 * 1024, Math.min(bytesMax, Math.floor(shareBytes)));
 }
 
-/** The last free bytes of a disk. A host counts as full before they are used, and masters plan with that. */
+/**
+ * The last free bytes of a disk. A host considers its disk full before it uses them, and the masters plan accordingly.
+ */
 export function keptFreeBytes(sizeBytes: number): number {
   return reservePart(sizeBytes / 16, LIMITS.diskReserveFreeBytesMax);
 }
 
 /**
- * "inUse": the disk is full but for its reserve, so objects may only delete, or fill the free pages of their files.
- * "low": half of the reserve is gone, and they may only delete.
+ * "whole": the reserve is untouched. "inUse": the disk is full except for its reserve, so objects may only delete, or
+ * fill the free pages of their files. "low": half of the reserve is used, and objects may only delete.
  */
 export type ReserveState = "whole" | "inUse" | "low";
 

@@ -1,21 +1,24 @@
 /**
- * How full the heap of a host may get. Hosts and masters judge by the same figures: the heap that is live after a full
+ * How full the heap of a host may get. Hosts and masters use the same figures: the heap that is live after a full
  * garbage collection, and the part of it that the host's shards take.
  */
 
 /** Shares of the heap's limit. */
 export const HEAP_SHARES = {
-  /** Operators are warned, and balancing brings no more replicas. */
+  /** Operators are warned, and balancing adds no more replicas. */
   nearlyFull: 0.7,
   /** The masters move replicas away. */
   relieved: 0.75,
-  /** Repairs bring no more replicas. The distance to `full` is left for clients, and for errors of estimates. */
+  /** Repairs add no more replicas. The gap to `full` is left for clients' writes, and for estimation errors. */
   planned: 0.8,
-  /** Shards in memory take only deletions. */
+  /** Shards in memory accept only deletions. */
   full: 0.85,
-  /** V8 ends the process when collections free little, which is before the heap is used up. */
+  /** V8 aborts the process when collections free little memory, which happens before the heap is used up. */
   exhausted: 0.9,
-  /** Shards that take less are not what fills the heap, so refusing their writes would not save the process. */
+  /**
+   * If the shards take less than this, they are not what fills the heap, so refusing their writes would not save the
+   * process.
+   */
   data: 0.2,
 } as const;
 
@@ -32,7 +35,7 @@ export interface MemoryUse {
   readonly outsideBytes: number;
 }
 
-/** Decoded objects, which their machines can give up. The machines of one app share it. */
+/** A cache of decoded objects, which can be evicted. The state machines of one app share it. */
 export interface DecodedCache {
   readonly bytes: number;
   bytesMax: number;
@@ -42,27 +45,27 @@ export interface DecodedCache {
   tidy(): void;
 }
 
-/** What the data of a state machine needs. Its cache comes on top of that. */
+/** The memory that a state machine's data needs, excluding its cache. */
 export interface MachineMemory extends MemoryUse {
   readonly cache?: DecodedCache;
 }
 
-/** The share of a string or array of this size in the rest of a page that is filled with such objects. */
+/** The space wasted per string or array of this size, if a V8 page is filled with such objects. */
 export function pageGapOf(bytes: number): number {
   if (bytes <= GAPLESS_BYTES || bytes > PAGE.objectBytes) return 0;
   return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
 }
 
-/** The method of a state machine of Drumline that estimates the memory of its data. It must be cheap. */
+/** A method of Drumline's own state machines that estimates the memory of their data. It must be cheap. */
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 
-/** What the engine may ask a state machine in memory. The machines of applications lack the method. */
+/** The engine's view of an in-memory state machine. Custom state machines lack these members. */
 export interface HeapUser {
   [MEMORY_USE]?(): MachineMemory;
   readonly [DISK_CACHE]?: DecodedCache;
 }
 
-/** The property of a machine of objects on disk that has its cache. */
+/** The property in which an on-disk object state machine keeps its cache. */
 export const DISK_CACHE = Symbol.for("drumline.diskCache");
 
 /** The cache of a machine of objects, with either storage. */

@@ -1,4 +1,4 @@
-/** What a host says about itself on its API port, when masters ask because it is silent on NATS. */
+/** A host's answer on its API port, when the masters probe it because it is silent on NATS. */
 import type { ClusterInfo, NodeHostInfo } from "./control.js";
 
 export type RunningReplica = Pick<ClusterInfo, "shardId" | "replicaId" | "isLeader">;

@@ -16,7 +16,10 @@ export type Role = "voter" | "nonVoting" | "witness";
 export interface Membership {
   /** Incremented each time the membership is forced (shrink, import). */
   readonly lineage: number;
-  /** Log index of the last change of members. A change may name it, and then fails if another came between. */
+  /**
+   * Log index of the last membership change. A change request may specify it, and then fails if another change came
+   * first.
+   */
   readonly configChangeIndex: Index;
   /** Members that vote and can lead, with their addresses. */
   readonly voters: ReadonlyMap<ReplicaId, Target>;

@@ -48,7 +48,7 @@ export interface RunCounts {
 /** Alarms or messages of one method whose last run has thrown. */
 export interface FailingCounts {
   count: number;
-  /** Those among them that have ended hosts, and do not run again by themselves. */
+  /** The number of them that have crashed hosts, and are not retried automatically. */
   stopped: number;
 }
 
@@ -72,7 +72,7 @@ export interface KeyspaceReport {
   /** Effects that have not finished. */
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
-  /** Listed effects that have failed for good without `failed`. Absent if there are none. */
+  /** Listed effects that have failed permanently without a `failed` handler. Absent if there are none. */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;

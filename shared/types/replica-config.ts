@@ -31,9 +31,10 @@ export interface ReplicaConfig {
    */
   readonly quiesce?: boolean;
   /**
-   * Ticks without a request after which a shard quiesces. By default it does so before a write needs a heartbeat: after
-   * a third of `electionTicks` less `heartbeatTicks`. With `leaseRead` the first read after it needs a round of
-   * messages, so the default is half of `electionTicks`; use a higher value for rare reads.
+   * Ticks without a request after which a shard quiesces. The default is short enough that the shard quiesces before a
+   * write needs a heartbeat: a third of `electionTicks`, minus `heartbeatTicks`. With `leaseRead`, the first read after
+   * quiescing needs a round of messages, so the default is half of `electionTicks`; use a higher value if reads are
+   * rare.
    */
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
@@ -42,7 +43,7 @@ export interface ReplicaConfig {
   readonly compactionOverhead?: number;
   /**
    * Compression of the snapshots that this replica creates, when it stores, sends and exports them. It saves disk space
-   * and network traffic, and costs processor time. Default "none".
+   * and network traffic, and costs CPU time. Default "none".
    */
   readonly snapshotCompression?: Compression;
   /**

@@ -5,7 +5,8 @@
 import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
 /**
- * Up to this lag, in entries, a member follows closely. Masters accept a larger lag for a member that has caught up.
+ * A member that lags by at most this many entries counts as following closely. Masters accept a larger lag for a member
+ * that has caught up.
  */
 const CLOSE_ENTRIES = 500;
 
@@ -35,7 +36,9 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
   );
 }
 
-/** The fields that the checksums of report-sums.ts leave out, because masters of earlier versions do not know them. */
+/**
+ * Compares the fields that the checksums in report-sums.ts omit, because masters of earlier versions do not know them.
+ */
 export function isSameBesideSums(was: ClusterInfo, row: ClusterInfo): boolean {
   return (
     was.trouble?.kind === row.trouble?.kind &&

@@ -22,7 +22,7 @@ function mix(hash: number, value: number): number {
   return (mixed << 13) | (mixed >>> 19);
 }
 
-/** From 0 to 2^32 − 1. Texts count only as empty or not, because they may be truncated on the way. */
+/** Returns a hash from 0 to 2^32 − 1. Strings count only as empty or not, because the codec may truncate them. */
 function rowHash(row: ClusterInfo): number {
   const flags =
     (row.isLeader ? 1 : 0) |

@@ -10,19 +10,19 @@ export type ObjectStorage = "memory" | "disk";
 
 const DISK_SUFFIX = ":disk";
 
-/** The property of an app that has the factory of its machines on disk. */
+/** The property in which an app keeps the factory of its on-disk state machines. */
 export const CREATE_ON_DISK = Symbol.for("drumline.createOnDisk");
 
 /** The method of an object shard, and of `kv-disk`, that estimates the size of its data. */
 export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
 
 /**
- * The method of a state machine of Drumline that adds up the commands which it has applied. It gives their cost in a
- * replay, as the size of a snapshot that takes as long to load.
+ * A method of Drumline's own state machines that returns the cost of replaying all commands applied so far. The cost is
+ * expressed as the size of a snapshot that would take equally long to load.
  */
 export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 
-/** The method of an on-disk machine of Drumline that reads all its records against their checksums. */
+/** A method of Drumline's own on-disk state machines that verifies the checksums of all their records. */
 export const CHECK_DATA = Symbol.for("drumline.checkData");
 
 export interface SizedMachine {
@@ -47,7 +47,10 @@ export function appWith(app: string, storage: unknown): string {
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
 }
 
-/** Holds what the stores on disk of one host share. The first store fills it, because the engine does not know LMDB. */
+/**
+ * Holds the resources that all on-disk stores of one host share. The first store creates them, because the engine does
+ * not depend on LMDB.
+ */
 export interface SharedByStores {
   resources?: object;
 }

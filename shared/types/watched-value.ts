@@ -9,5 +9,8 @@ export interface WatchedValue<Value> {
   readonly index: Index;
 }
 
-/** A watched query returns this very object to say that its answer is the last one, which it then need not keep. */
+/**
+ * A watched query returns this exact object to signal that its answer has not changed, so that it need not keep the
+ * previous answer.
+ */
 export const UNCHANGED: Uint8Array = new Uint8Array(0);

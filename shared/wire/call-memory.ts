@@ -19,7 +19,7 @@ interface Connection {
   bytes: number;
   /** Part of `bytes`: answers that the client has not received yet. */
   answers: number;
-  /** Size of the last refused answer. Until there is room for it, further lookups are refused before they run. */
+  /** Size of the last refused answer. Until there is memory for it, further lookups are refused before they run. */
   refused: number;
 }
 
@@ -31,7 +31,7 @@ export class CallMemory {
   #turnBytes = 0;
   #nextTurn: Promise<void> | undefined;
 
-  /** `soon` is that of Timers. Without it, lookups are not spread over several turns of the event loop. */
+  /** `soon` is `Timers.soon`. Without it, lookups are not spread over several turns of the event loop. */
   constructor(soon?: (call: () => void) => void, bytesMax: number = LIMITS.callBytesMax) {
     this.#soon = soon;
     this.#bytesMax = bytesMax;
@@ -66,8 +66,8 @@ export class CallMemory {
   }
 
   /**
-   * For CallBytes only. True if the unread answers of the connection already exceed its share. An answer that exists
-   * counts against that share only when all memory is used, because dropping it is worse than refusing a call.
+   * For CallBytes only. True if the connection's unread answers already exceed its share. The new answer of `bytes`
+   * counts only when all memory is used, because dropping a finished answer is worse than refusing a call.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
@@ -134,10 +134,10 @@ export class CallBytes {
 
   /**
    * Runs `find` and counts its result immediately, so that several lookups do not all use the same free memory. Throws
-   * DL_ERR_SYSTEM_BUSY if there is no room for the answer, and DL_ERR_CANCELED if the caller no longer waits.
+   * DL_ERR_SYSTEM_BUSY if there is no memory for the answer, and DL_ERR_CANCELED if the caller no longer waits.
    */
   async lookUp<T>(find: () => T | Promise<T>, sizeOf: (answer: T) => number = lengthOf): Promise<T> {
-    // Several lookups may wait here. The first one to continue may use up the new turn, too.
+    // Several lookups may wait here, and the first one that continues may use up the new turn, so check again.
     while (this.#memory.nextTurn !== undefined) await this.#memory.nextTurn;
     this.beginLookUp();
     const found = find();
@@ -146,7 +146,7 @@ export class CallBytes {
     return answer;
   }
 
-  /** The first of the steps of `lookUp`, for callers with many lookups. Wait until it is undefined. */
+  /** The first step of `lookUp`, for callers with many lookups: await this until it is undefined. */
   get nextTurn(): Promise<void> | undefined {
     return this.#memory.nextTurn;
   }
@@ -164,7 +164,7 @@ export class CallBytes {
     this.admit(bytes);
   }
 
-  /** Counts the answer of a query. Throws DL_ERR_SYSTEM_BUSY if there is no room for it. */
+  /** Counts the answer of a query. Throws DL_ERR_SYSTEM_BUSY if there is no memory for it. */
   admit(bytes: number): void {
     const connection = this.#connection;
     connection.refused = bytes;

@@ -139,8 +139,9 @@ export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
 }
 
 /**
- * grpc-js gives most resets the status of its own failures or of its size limit, and drops their HTTP/2 code. Only
- * these texts tell them apart. `package.json` pins the version, and `client.test.ts` fails if they change.
+ * grpc-js reports most stream resets with the status of an internal failure or of its size limit, and drops their
+ * HTTP/2 code. Only these messages identify them. `package.json` pins the version, and `client.test.ts` fails if they
+ * change.
  */
 const RESET = /^(Received RST_STREAM|Bandwidth exhausted)/;
 

@@ -234,7 +234,7 @@ type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 
 interface MethodParts {
   readonly failed: Failed;
-  /** Gets errors that grpc-js throws for an answer. Unhandled, they would end the process. */
+  /** Gets errors that grpc-js throws for an answer. Unhandled, they would crash the process. */
   readonly onThrow: (error: unknown) => void;
   readonly encode: (reply: unknown) => Buffer;
   readonly limits: Limits;
@@ -306,7 +306,7 @@ function sent(
     };
   });
   signal.addEventListener("abort", finish);
-  // Outside of any closure, which would keep the reply beside the copy that grpc-js makes of it.
+  // Write outside of any closure. A closure would keep the reply in memory, in addition to the copy that grpc-js makes.
   call.write(reply, finish);
   return finished;
 }
@@ -414,7 +414,7 @@ export async function* callStream<Request, Reply>(
 
 /**
  * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error. Such
- * instrumentation goes by the first status that the stream emits, so it is given OK before the cancellation.
+ * instrumentation uses the first status that the stream emits, so this emits OK before the cancellation.
  */
 export function leaveStream(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
   call.emit?.("status", { code: 0, details: "", metadata: new EmptyMetadata() });

@@ -322,7 +322,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
   };
 }
 
-/** A cause of a later version is read as "disk". */
+/** An unknown cause from a later version is read as "disk". */
 function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal {
   return {
     accepts: m.accepts === "deletions" ? m.accepts : "nothing",
@@ -348,7 +348,7 @@ export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] 
   });
 }
 
-/** A kind of a later version is read as "stuck", for which masters replace nothing. */
+/** An unknown kind from a later version is read as "stuck", for which the masters replace nothing. */
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
   const trouble: ApplyTrouble = {
     kind: m.kind === "stalled" || m.kind === "slow" || m.kind === "damaged" ? m.kind : "stuck",
