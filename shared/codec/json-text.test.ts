@@ -19,7 +19,7 @@ test("valid JSON is read as JSON.parse reads it, also after escaping", () => {
   assert.equal(escapeJson('"\u009b2J\u0085\u2028\u202eü👩‍👧"'), '"\\u009b2J\\u0085\\u2028\\u202eü👩‍👧"');
 });
 
-test("damaged JSON is read as JSON.parse reads it, or refused with its place", () => {
+test("damaged JSON is read as JSON.parse reads it, or rejected with its line and column", () => {
   const piece = fc.constantFrom(...'{}[]",:\\u019eE.+- \n\0\ufeff', "", "true", "null", '"a":1,');
   const run = piece.map((text) => text.repeat(400));
   const property = fc.property(json, fc.nat(), fc.nat(2), fc.oneof(piece, run), (valid, place, removed, added) => {
@@ -52,7 +52,7 @@ test("a double is read from all its usual spellings", () => {
   assert.equal(parse("1.00000762939453125"), parse("1.0000076293945312"));
 });
 
-test("an integer comes back with its digits, or is refused", () => {
+test("an integer keeps all its digits, or is rejected", () => {
   const property = fc.property(fc.bigInt({ min: -(10n ** 20n), max: 10n ** 20n }), fc.nat(6), (large, zeros) => {
     const text = String(large - (large % 10n ** BigInt(zeros)));
     if (String(Number(text)) === text) assert.equal(parse(text), Number(text));
@@ -61,7 +61,7 @@ test("an integer comes back with its digits, or is refused", () => {
   fc.assert(property, SEEDED);
 });
 
-test("what JSON.parse would alter is refused with its place", () => {
+test("input that JSON.parse would alter is rejected with its line and column", () => {
   const cases: Record<string, RegExp> = {
     "[1, 9007199254740993]": /column 5, the number 9007199254740993 would become 9007199254740992/,
     "9007199254740993.0": /would become 9007199254740992/,

@@ -52,7 +52,7 @@ function assertWarned(warnings: string[], expected: RegExp | undefined, what: un
   for (const text of given) for (const pattern of [expected ?? HERE, HERE]) assert.match(text, pattern);
 }
 
-test("find", async (t) => {
+test("find warns about conditions that are probably mistakes", async (t) => {
   const warnings = warningsOf(t);
   const cases: ["pair" | "at" | "mixed", FindOptions<undefined>, number, RegExp?][] = [
     ["at", { equals: undefined }, 3, /^find in order.at: equals is undefined, so every object is found/],
@@ -82,7 +82,7 @@ test("find", async (t) => {
   await assert.rejects(all((await filled()).find(Order, "at", { after: null as never })), /after of find is null/);
 });
 
-test("list", async (t) => {
+test("list warns about options that are probably mistakes", async (t) => {
   const warnings = warningsOf(t);
   const cases: ["log" | "names", Omit<ListOptions, "limit">, number, RegExp?][] = [
     ["log", { before: "2" }, 3, /^order.list: log.list: before is a string, but the keys are numbers/],
@@ -121,7 +121,7 @@ test("TestObjects warns of a new row that a running follow would miss, and of op
   assertWarned(warnings, /ignores options/, "follow");
 });
 
-test("a client warns for each place, and a host without a log warns in its process", async (t) => {
+test("a client warns once per call site, and a host without a logger emits a process warning", async (t) => {
   const drumline = await open({ objects: [Order], data: await tempDir(), shards: 2, timeoutMs: HANG_MS });
   t.after(() => drumline.close());
   const warnings = warningsOf(t);

@@ -64,7 +64,7 @@ test("isRefusal narrows an error by its code", () => {
   assert.equal(isRefusal(error, "insufficient") && error.data["balance"], 5);
 });
 
-test("a key is refused for its true reason", () => {
+test("the error for an invalid key names the actual problem", () => {
   checkKey("😀".repeat(512));
   assert.throws(() => checkKey("x".repeat(1_025)), /with 1025 characters, expected a string of up to 1024/);
   assert.throws(() => checkKey("a\udc00"), /key "a\\udc00" has half of a surrogate pair/);

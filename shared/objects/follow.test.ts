@@ -110,7 +110,7 @@ async function ends({ room, follow }: Client): Promise<void> {
 for (const [name, clientOf] of Object.entries(CLIENTS)) {
   test(`follow in ${name}`, async (t) => {
     const client = await clientOf(t);
-    await t.test("a cursor goes on behind its row, and only in its life of the object", () => cursors(client));
+    await t.test("a cursor continues after its row, and only in the same incarnation", () => cursors(client));
     await t.test("last counts the rows that are delivered", () => lastRows(client));
     await t.test("a signal ends the loop, and with untilRemoved a removal does", () => ends(client));
     const afters = ["5", "", "1-", "1-2-3", "1-9007199254740992", null, 1.5].map((value) => ({ after: value }));
@@ -121,7 +121,7 @@ for (const [name, clientOf] of Object.entries(CLIENTS)) {
   });
 }
 
-test("pages learn of the removal of an object that never had a row", async (t) => {
+test("browser clients learn of the removal of an object that never had a row", async (t) => {
   const { page, stats } = await openPage(t);
   await drumline.object(Room, "empty").open();
   const rows = all(page.follow(Room, "empty", "messages", { untilRemoved: true }));

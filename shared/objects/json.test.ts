@@ -11,7 +11,7 @@ import { decodeWatchQuery } from "./watch-codec.js";
 const SEEDED = { seed: 1, numRuns: 1000 };
 const key = fc.constantFrom("a", "ü\n\u0085\u2028", "$bigint", "$bytes", "$map", "$set", "$undefined", "$object");
 
-test("every value comes back as it was, from one line", () => {
+test("every value survives a round trip through one line of JSON", () => {
   const number = fc.double({ noNaN: true, noDefaultInfinity: true });
   const values = [
     number,
@@ -55,7 +55,7 @@ test("wrong JSON is refused with its reason", () => {
   }
 });
 
-test("what cannot be taken as it is written is refused with its place", () => {
+test("JSON that cannot be read exactly as written is rejected with its position", () => {
   const cases: Record<string, RegExp> = {
     "[1234567890123456789]": /column 2, the number 1234567890123456789 would become 1234567890123456800/,
     '{"a":1,"a":2}': /column 8, the name "a" occurs twice/,
@@ -73,13 +73,13 @@ test("what cannot be taken as it is written is refused with its place", () => {
   }
 });
 
-test("the deepest state comes back from a line of an export", () => {
+test("the most deeply nested state survives a round trip through a line of an export", () => {
   let state: unknown = 1n;
   for (let level = 0; level < DEPTH_MAX; level++) state = new Map([[level, state]]);
   assert.deepEqual(valueFromJson(valueToJson({ state }), "line"), { state });
 });
 
-test("random bytes are a watched query, or a wrong argument", () => {
+test("random bytes either decode as a watched query, or fail as an invalid argument", () => {
   const noise = fc.uint8Array({ max: 3, maxLength: 20 });
   const property = fc.property(fc.oneof(noise, withRun(noise)), (bytes) => {
     try {

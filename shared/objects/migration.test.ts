@@ -5,7 +5,7 @@ import { defineObject } from "./define.js";
 
 const BASE = { version: 12, initial: (): string[] => [], commands: {} };
 
-test("a state or row passes the steps above its version, in the order of their numbers", () => {
+test("a state or row goes through the steps above its version, in ascending order", () => {
   const { migrate } = defineObject("a", {
     ...BASE,
     migrate: { 10: (old, { key }) => [...old, `10 ${key}`], 2: (old: string[]) => [...old, "2"] },

@@ -7,7 +7,7 @@ import { encodeValue } from "./value.js";
 
 const SPECS: [string, OperationSpec][] = Object.entries(OPERATIONS);
 
-test("only the operations that pass authorize or tell nothing are open to role data and to browsers", () => {
+test("only operations that check authorize or reveal nothing are open to role data and to browser clients", () => {
   const namesWith = (has: (spec: OperationSpec) => boolean) =>
     SPECS.filter(([, spec]) => has(spec)).map(([name]) => name);
   assert.deepEqual(

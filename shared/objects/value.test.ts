@@ -19,7 +19,7 @@ const VALUES = [
   { a: new Map([[1, 2]]) },
 ];
 
-test("an integer is refused if its empty bytes overflow the scale, and is read with fewer", () => {
+test("a varint with so many zero bytes that its scale overflows is rejected, and a shorter one is read", () => {
   const one = (emptyBytes: number) => Uint8Array.of(5, 0x81, ...new Array(emptyBytes).fill(0x80), 0);
   assert.equal(decodeValue(one(145)), 1);
   assert.throws(() => decodeValue(one(146)), MalformedError);

@@ -121,7 +121,7 @@ test("the watchdog warns if the inspector cannot reach its host", async () => {
   assert.deepEqual(await warnings(inThread), expected);
 });
 
-test("attach warns once if the WebSockets of pages reach the routes", async (t) => {
+test("attach warns once if the WebSockets of browser clients reach the server's routes", async (t) => {
   const server = createServer((_, response) => response.end());
   const address = await listening(t, server);
   t.after(intercept(server, "/objects", { onUpgrade: assert.ifError, onClientRequest: assert.ifError }));

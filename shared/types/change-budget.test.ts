@@ -4,7 +4,7 @@ import { ChangeBudget } from "./change-budget.js";
 
 const MIB = 2 ** 20;
 
-test("the stores of a host hold back the same memory together, whatever their number", () => {
+test("the uncommitted changes of a host's stores take the same total memory, however many stores there are", () => {
   for (const length of [16, 96, 256]) {
     const budget = new ChangeBudget();
     const accounts = Array.from({ length }, () => budget.open());
