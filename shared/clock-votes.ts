@@ -31,11 +31,11 @@ export function countVotes(votes: Iterable<ClockVote>): ClockRange {
     if (offsetMs !== undefined) ofHosts.push(offsetMs);
   }
   const medians = [...machines.values()].map(median);
-  const withUnheardAt = (offsetMs: number): number => median(medians.map((ms) => ms ?? offsetMs)) ?? offsetMs;
+  const withUnreportedAt = (offsetMs: number): number => median(medians.map((ms) => ms ?? offsetMs)) ?? offsetMs;
   return {
     machines: machines.size,
-    fromMs: withUnheardAt(Number.NEGATIVE_INFINITY),
-    toMs: withUnheardAt(Number.POSITIVE_INFINITY),
+    fromMs: withUnreportedAt(Number.NEGATIVE_INFINITY),
+    toMs: withUnreportedAt(Number.POSITIVE_INFINITY),
   };
 }
 

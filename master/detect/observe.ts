@@ -8,7 +8,7 @@
 import type { ClusterInfo, HostDelta, NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { isSameMembership, type Membership } from "../../shared/types/membership.js";
-import { saysTheSame } from "../../shared/types/report-rows.js";
+import { isEquivalentRow } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, ReportSums } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";
 import { LoadHistory } from "./load-history.js";
@@ -144,7 +144,7 @@ export class ObservationImage implements ObservationView {
   }
 
   #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
-    if (was === undefined || !saysTheSame(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+    if (was === undefined || !isEquivalentRow(was, row, this.#heardMs)) this.#changed.add(row.shardId);
     if (row.isLeader) this.#formerLeaders.delete(row.shardId);
     else if (was !== undefined) this.#keepIfLastLeader(hostId, was);
   }

@@ -8,7 +8,7 @@
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { isSameBesideSums, isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
+import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
 
 /**
@@ -64,7 +64,7 @@ export class DeltaMaker {
     const rows = new Map<ShardId, Sent>();
     for (const row of info.clusterInfo) {
       const was = this.#rows?.get(row.shardId)?.row;
-      if (was !== undefined && !isSameBesideSums(was, row)) this.#unconfirmed.add(row.shardId);
+      if (was !== undefined && !isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
       rows.set(row.shardId, { row, seenIn: this.#reports });
     }
     this.#rows = rows.size === info.clusterInfo.length ? rows : undefined;
@@ -107,7 +107,7 @@ export class DeltaMaker {
       else {
         const was = sent.row;
         sent.seenIn = this.#reports;
-        if (!isSameBesideSums(was, row)) this.#unconfirmed.add(row.shardId);
+        if (!isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
         const isAsked = this.#asked.has(bucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
         if (!isAsked && isSameLoad(was, row) && this.#hasNoNews(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
@@ -129,7 +129,7 @@ export class DeltaMaker {
    * member has been silent, and sending all of them each time would make the masters' work grow with the backlog.
    */
   #hasNoNews(was: ClusterInfo, row: ClusterInfo): boolean {
-    if (saysTheSame(was, row, this.#heardMs)) return true;
+    if (isEquivalentRow(was, row, this.#heardMs)) return true;
     const isStillSilent = (at: number): boolean => {
       const [before, now] = [was.progress[at], row.progress[at]];
       if (before === undefined || now?.replicaId !== before.replicaId || now.match !== before.match) return false;
@@ -144,7 +144,7 @@ export class DeltaMaker {
       ...one,
       progress: one.progress.filter((_, at) => !isStillSilent(at)),
     });
-    return saysTheSame(withoutSilent(was), withoutSilent(row), this.#heardMs);
+    return isEquivalentRow(withoutSilent(was), withoutSilent(row), this.#heardMs);
   }
 
   #forgetUnseen(rows: Map<ShardId, Sent>, gone: LogInfo[]): void {

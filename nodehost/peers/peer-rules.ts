@@ -3,7 +3,7 @@
  * a connection is open, so it is checked for every message, not only in the handshake.
  */
 import { OpError } from "../../shared/errors.js";
-import { type Build, FEATURE_LEVEL, UNTOLD_BUILD, versionOfLevel } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL, UNREPORTED_BUILD, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { TransportFactory } from "../transport/index.js";
@@ -67,13 +67,13 @@ export class PeerLevels {
 
   /** Records the level for a target, which may differ from the address that the peer reports in its handshake. */
   onConnected(target: Target, { build }: HelloWithBuild): void {
-    this.#levels.set(target, (build ?? UNTOLD_BUILD).featureLevel);
+    this.#levels.set(target, (build ?? UNREPORTED_BUILD).featureLevel);
   }
 
   /** Throws DL_ERR_VERSION if the feature level of the peer is too low, and errors of `onPeer`. */
   check({ hostId, raftAddress, build }: HelloWithBuild): void {
     const { version, featureLevel, requiredLevel, startedAtMs }: Omit<PeerBuild, "raftAddress"> = build ?? {
-      ...UNTOLD_BUILD,
+      ...UNREPORTED_BUILD,
       requiredLevel: 0,
     };
     for (const target of [hostId, raftAddress]) this.#levels.set(target, featureLevel);

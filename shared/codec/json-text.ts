@@ -9,7 +9,7 @@ const WORDS: readonly (readonly [string, unknown])[] = [
   ["null", null],
 ];
 /** A double holds every decimal number of up to this many digits, unless it is extremely large or small. */
-const SURE_DIGITS = 15;
+const EXACT_DIGITS = 15;
 /** The most digits that `toExponential` writes. */
 const DIGITS_MAX = 101;
 const SHOWN_CHARS_MAX = 40;
@@ -48,7 +48,7 @@ function countNames(text: string, depthMax: number): number | undefined {
     else if (character >= "0" && character <= "9") {
       NUMBER.lastIndex = at;
       const written = NUMBER.exec(text)?.[0] ?? character;
-      if (!isHeld(written, Number(written))) return undefined;
+      if (!isLossless(written, Number(written))) return undefined;
       at += written.length - 1;
     }
     if (depth > depthMax) return undefined;
@@ -160,7 +160,7 @@ class JsonReader {
     const written = this.#match(NUMBER);
     if (written === "") throw this.#unexpected("a value");
     const value = Number(written);
-    if (!isHeld(written, value)) {
+    if (!isLossless(written, value)) {
       const remedy = /[.eE]/.test(written) ? "a string" : 'a string, or as {"$bigint":"…"}';
       throw this.#refusal(`the number ${cut(written)} would become ${value}: write it as ${remedy}`);
     }
@@ -207,8 +207,8 @@ class JsonReader {
  * again, because it may be an id. Other numbers may also spell out more digits of the double, as C's %.17g does:
  * 0.10000000000000001 is accepted for 0.1.
  */
-function isHeld(written: string, value: number): boolean {
-  if (written.length <= SURE_DIGITS && !/[eE]/.test(written)) return true;
+function isLossless(written: string, value: number): boolean {
+  if (written.length <= EXACT_DIGITS && !/[eE]/.test(written)) return true;
   if (!Number.isFinite(value)) return false;
   const digits = digitsOf(written);
   if (digits === digitsOf(String(value))) return true;

@@ -10,7 +10,7 @@ const UTF_16: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Magic numbers of formats that users often pass instead of plain text. */
-const NO_TEXT: readonly (readonly [RegExp, string])[] = [
+const NON_TEXT_FORMATS: readonly (readonly [RegExp, string])[] = [
   [/^1f8b/, "compressed with gzip"],
   [/^28b52ffd/, "compressed with zstd"],
   [/^504b0304/, "a zip archive"],
@@ -25,7 +25,7 @@ function hexOf(bytes: Uint8Array, count: number): string {
 /** Names the format, if the first bytes show that `decoderFor` cannot read the file. */
 export function encodingProblem(bytes: Uint8Array): string | undefined {
   const first = hexOf(bytes, 4);
-  return NO_TEXT.find(([mark]) => mark.test(first))?.[1];
+  return NON_TEXT_FORMATS.find(([mark]) => mark.test(first))?.[1];
 }
 
 /** The decoder for a file that begins with these bytes. It throws a TypeError for bytes of another encoding. */

@@ -25,6 +25,6 @@ export function checkNotTooFar({ latestMs }: CallId, now: number): void {
 }
 
 /** Returns the shard's time when it refused the call because of its deadline. Undefined for all other errors. */
-export function timeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
+export function shardTimeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
   return isOpError(error) && error.lateMs !== undefined ? latestMs + error.lateMs : undefined;
 }

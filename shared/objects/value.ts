@@ -71,7 +71,7 @@ const FIRST_BYTES = 256;
 const SMALL_BYTES = 64;
 
 /** Minimum heap sizes in V8, in bytes: of a string's header, of an object or array, and of each of its elements. */
-const LEAST_HEAP = { header: 16, container: 24, part: 8 };
+const MIN_HEAP_BYTES = { header: 16, container: 24, part: 8 };
 
 /**
  * Far above all limits of objects. It stops the encoding of a huge sparse array, or of a value that references the same
@@ -674,8 +674,8 @@ export class ValueReader {
    */
   skipValue(depth = 0): number {
     const tag = this.u8();
-    if (tag === Tag.Text) return LEAST_HEAP.header + this.#skipText();
-    if (tag === Tag.Text16) return LEAST_HEAP.header + this.blob().length;
+    if (tag === Tag.Text) return MIN_HEAP_BYTES.header + this.#skipText();
+    if (tag === Tag.Text16) return MIN_HEAP_BYTES.header + this.blob().length;
     if (tag >= Tag.Array && tag <= Tag.Dictionary) return this.#skipContainer(tag, depth);
     if (tag === Tag.Integer) this.varint();
     else if (tag === Tag.Bytes) this.skipBlob();
@@ -694,14 +694,14 @@ export class ValueReader {
   #skipText(): number {
     const start = this.skipBlob();
     const length = this.#at - start;
-    return length > 2 * LEAST_HEAP.header && isAscii(this.#bytes.subarray(start, this.#at)) ? length : length >> 1;
+    return length > 2 * MIN_HEAP_BYTES.header && isAscii(this.#bytes.subarray(start, this.#at)) ? length : length >> 1;
   }
 
   #skipContainer(tag: number, depth: number): number {
     if (depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
     const isRecord = tag === Tag.Object || tag === Tag.Dictionary;
     const count = this.count();
-    let bytes = LEAST_HEAP.container + LEAST_HEAP.part * count;
+    let bytes = MIN_HEAP_BYTES.container + MIN_HEAP_BYTES.part * count;
     for (let left = count; left > 0; left--) {
       if (isRecord) this.#skipKey();
       else if (tag === Tag.Map) bytes += this.skipValue(depth + 1);

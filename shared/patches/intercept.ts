@@ -34,13 +34,13 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
   paths.add(path);
   const clientPath = `${path.replace(/\/$/, "")}/client.js`;
   let isActive = true;
-  const isPage = (request: IncomingMessage): boolean =>
+  const isClientUpgrade = (request: IncomingMessage): boolean =>
     isActive &&
     request.method === "GET" &&
     pathOf(request) === path &&
     request.headers.upgrade?.toLowerCase() === "websocket";
   const stopClaiming = claimUpgrades(server, (request) => {
-    if (!isPage(request)) return false;
+    if (!isClientUpgrade(request)) return false;
     // Node emits the upgrade before it reads another request.
     server.once("upgrade", onUpgrade);
     return true;
@@ -50,13 +50,18 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
   const emit = (event: string, ...args: unknown[]): boolean => {
     const request = args[0] as IncomingMessage;
     // Without this header, Node does not treat the request as an upgrade, regardless of the patch.
-    if (event === "request" && !hasWarned && isPage(request) && /upgrade/i.test(request.headers.connection ?? "")) {
+    if (
+      event === "request" &&
+      !hasWarned &&
+      isClientUpgrade(request) &&
+      /upgrade/i.test(request.headers.connection ?? "")
+    ) {
       hasWarned = true;
       warnNoEffect(`Taking the WebSockets of ${path}`, "a page has reached the server's routes, and cannot connect");
     }
     const isRead = isActive && event === "request" && (request.method === "GET" || request.method === "HEAD");
     if (isRead && pathOf(request) === clientPath) onClientRequest(request, args[1] as ServerResponse);
-    else if (event === "upgrade" && isPage(request)) {
+    else if (event === "upgrade" && isClientUpgrade(request)) {
       server.off("upgrade", onUpgrade);
       onUpgrade(request, args[1] as Duplex, args[2] as Buffer);
     } else return Reflect.apply(before, server, [event, ...args]);

@@ -34,7 +34,7 @@ export interface ShardCapacity {
 export const SMALL_WRITE_BYTES = 64 * 1024;
 
 /** The error for a write that exceeds the budget of bytes in flight, and does not wait. */
-export function underWayError(): OpError {
+export function inFlightLimitError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
 

@@ -14,7 +14,7 @@ const CLOSE_ENTRIES = 500;
  * True if only log positions have advanced, every member follows closely, and the leader has heard all of them within
  * `heardMs`, one report interval. A lagging or silent member makes every row count as different.
  */
-export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
+export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
   return (
     was.replicaId === row.replicaId &&
     was.term === row.term &&
@@ -27,7 +27,7 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
     was.incomplete === row.incomplete &&
     was.fault === row.fault &&
     was.waiting === row.waiting &&
-    isSameBesideSums(was, row) &&
+    isSameOutsideChecksums(was, row) &&
     was.app === row.app &&
     // Lineage and config change index identify the members, so only presence is compared.
     (was.membership === undefined) === (row.membership === undefined) &&
@@ -39,7 +39,7 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
 /**
  * Compares the fields that the checksums in report-sums.ts omit, because masters of earlier versions do not know them.
  */
-export function isSameBesideSums(was: ClusterInfo, row: ClusterInfo): boolean {
+export function isSameOutsideChecksums(was: ClusterInfo, row: ClusterInfo): boolean {
   return (
     was.trouble?.kind === row.trouble?.kind &&
     was.trouble?.servesOn === row.trouble?.servesOn &&

@@ -366,7 +366,7 @@ export function callUnary<Request, Reply>(
 }
 
 /** Time limit for the call that finds out why a connection was refused. It ends with the next attempt to connect. */
-const WHY_NOT_MS = 1_000;
+const DIAGNOSIS_TIMEOUT_MS = 1_000;
 
 /**
  * Waits for the connection. If there is none, resolves to the reason; then nothing was sent. grpc-js only reports the
@@ -377,7 +377,7 @@ export async function connectionProblem(client: Client, timeoutMs: number): Prom
   if (state === "ready") return undefined;
   if (state === "silent") return new OpError("DL_ERR_TIMEOUT", undefined, { outcome: "rejected" });
   try {
-    await callUnary(client, NODE_HOST_SERVICE.ping, {}, { timeoutMs: WHY_NOT_MS });
+    await callUnary(client, NODE_HOST_SERVICE.ping, {}, { timeoutMs: DIAGNOSIS_TIMEOUT_MS });
     return undefined;
   } catch (error) {
     // Masters have no Ping, so this answer shows that the connection works.

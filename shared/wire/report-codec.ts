@@ -21,7 +21,7 @@ import type {
   ShardLoad,
 } from "../types/control.js";
 import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
-import { FEATURE_LEVEL_MIN, UNTOLD_VERSION } from "../types/features.js";
+import { FEATURE_LEVEL_MIN, UNREPORTED_VERSION } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKETS } from "../types/report-sums.js";
 import { cut, hex8, list, name, optionalName, positive, present, text, uint } from "./check.js";
@@ -145,7 +145,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     recoveredSequence: uint(m.recoveredSequence, "recoveredSequence"),
     durableSequence: uint(m.durableSequence, "durableSequence"),
     controlLevel: uint(m.controlLevel, "controlLevel"),
-    version: optionalName(m.version, "version") || UNTOLD_VERSION,
+    version: optionalName(m.version, "version") || UNREPORTED_VERSION,
     featureLevel: uint(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
     clockMs: uint(m.clockMs, "clockMs"),
     timeMs: uint(m.timeMs, "timeMs"),

@@ -6,7 +6,7 @@
  */
 import type { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { underWayError } from "../../../shared/types/capacity.js";
+import { inFlightLimitError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { QueuedProposal } from "../requests/requests.js";
 
@@ -32,7 +32,8 @@ export class HeldProposals {
 
   /** Returns an error if too much is held already. */
   add(proposal: Proposal): OpError | undefined {
-    if (this.#bytes >= LIMITS.proposalQueueBytesMax || this.size >= LIMITS.pendingRequestsMax) return underWayError();
+    if (this.#bytes >= LIMITS.proposalQueueBytesMax || this.size >= LIMITS.pendingRequestsMax)
+      return inFlightLimitError();
     const bytes = proposal.commands.reduce((sum, { length }) => sum + length, 0);
     this.#held.set(proposal, bytes);
     this.#bytes += bytes;
@@ -60,7 +61,7 @@ export class HeldProposals {
   #expire(nowMs: TimeMs): void {
     this.#earliestDeadlineMs = Number.POSITIVE_INFINITY;
     for (const { request } of this.#held.keys()) {
-      if (request.deadlineMs <= nowMs) request.fail("rejected", underWayError());
+      if (request.deadlineMs <= nowMs) request.fail("rejected", inFlightLimitError());
       else this.#earliestDeadlineMs = Math.min(this.#earliestDeadlineMs, request.deadlineMs);
     }
   }

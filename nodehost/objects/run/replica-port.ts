@@ -6,7 +6,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
 import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
 import type { JobLimit } from "../../../shared/scheduling/shard-queue.js";
-import { type ShardCapacity, SMALL_WRITE_BYTES, underWayError } from "../../../shared/types/capacity.js";
+import { inFlightLimitError, type ShardCapacity, SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
@@ -116,7 +116,7 @@ export async function commit(
   entry: Uint8Array,
   timeoutMs = OWN_REQUEST.timeoutMs,
 ): Promise<Result> {
-  if (entry.length > SMALL_WRITE_BYTES && !replica.capacity.hasRoom(entry.length)) throw underWayError();
+  if (entry.length > SMALL_WRITE_BYTES && !replica.capacity.hasRoom(entry.length)) throw inFlightLimitError();
   const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;

@@ -3,7 +3,7 @@
  * outcome. The changes of the last command are tentative until `commit`.
  */
 
-import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
+import { justAfter, type KeyRange, lastKeyAfter } from "../../../shared/objects/order.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
@@ -93,7 +93,7 @@ export class RowDraft {
   /** An empty value deletes the row. Returns true if it existed. */
   set(name: string, key: string, value: string): boolean {
     const head = this.head(name);
-    const last = value === "" ? head.last : lastAfter(head.last, key);
+    const last = value === "" ? head.last : lastKeyAfter(head.last, key);
     const existed = last === head.last && this.get(name, key) !== undefined;
     if (value === "" && !existed) return false;
     const pending = this.#pending.get(name) ?? this.#begin(name, head);

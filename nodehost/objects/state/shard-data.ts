@@ -23,7 +23,7 @@ import {
   encodeNumber,
   type IndexValue,
   type KeyRange,
-  lastAfter,
+  lastKeyAfter,
   narrowed,
   startingWith,
   under,
@@ -342,7 +342,7 @@ export class ShardData {
       if (value === "") size -= Number(this.#rows.delete("rows", start + key));
       else if (this.#rows.set("rows", start + key, value)) {
         size += 1;
-        last = lastAfter(last, key);
+        last = lastKeyAfter(last, key);
       }
     }
     return { id, size, last };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { type FindRequest, findIn, type Rounds } from "../../../shared/objects/find.js";
+import { type FindRequest, findIn, type RetrySchedule } from "../../../shared/objects/find.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../../objects.js";
@@ -57,7 +57,12 @@ async function release(shards: ObjectShards, definition: ObjectDefinition, shard
   return shards.machine(shardId).index - before;
 }
 
-function find(shards: ObjectShards, index: string, options = {}, more: { shardIds?: number[]; rounds?: Rounds } = {}) {
+function find(
+  shards: ObjectShards,
+  index: string,
+  options = {},
+  more: { shardIds?: number[]; rounds?: RetrySchedule } = {},
+) {
   const { shardIds = [1], ...rest } = more;
   const asks = shardIds.map((shardId) => (request: FindRequest) => shards.operate(shardId, "find", request));
   return findIn(asks, { type: "user", index, ...rest }, options);

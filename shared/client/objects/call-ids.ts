@@ -11,7 +11,7 @@
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { timeOfRefusal } from "../../objects/deadline.js";
+import { shardTimeOfRefusal } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
@@ -194,7 +194,7 @@ export class CallIds {
 
   /** Notes the time if `error` tells it. True if it does, and the command has certainly not run with this id. */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
-    const timeMs = timeOfRefusal(error, id);
+    const timeMs = shardTimeOfRefusal(error, id);
     if (timeMs === undefined) return false;
     this.noteTime(shardId, timeMs);
     return id.latestMs === PASSED_MS || (isOpError(error) && error.outcome === "rejected");

@@ -1,12 +1,12 @@
 /** Paces a `find` that waits for an index. */
 import { backoffMs } from "../../backoff.js";
-import type { Rounds } from "../../objects/find.js";
+import type { RetrySchedule } from "../../objects/find.js";
 
 const FIRST_MS = 10;
 const MAX_MS = 500;
 
 /** Each wait ends `timeoutMs` after its beginning. */
-export function roundsWithin(timeoutMs: number): Rounds {
+export function roundsWithin(timeoutMs: number): RetrySchedule {
   return async function* () {
     const endMs = performance.now() + timeoutMs;
     for (let round = 0; performance.now() < endMs; round++) {

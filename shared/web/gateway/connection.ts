@@ -13,7 +13,7 @@ import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import { canRetryOnAnotherHost } from "../../client/hosts/retry.js";
 import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../errors.js";
-import { timeOfRefusal } from "../../objects/deadline.js";
+import { shardTimeOfRefusal } from "../../objects/deadline.js";
 import type { Failure } from "../browser/protocol.js";
 import {
   Allowance,
@@ -358,7 +358,7 @@ function failureOf(
   const { id, kind, type, key, name } = request;
   const isPublic =
     error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
-  const timeMs = kind === "call" ? timeOfRefusal(error, request) : undefined;
+  const timeMs = kind === "call" ? shardTimeOfRefusal(error, request) : undefined;
   monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
   if (!isPublic && timeMs === undefined && !CAUSED_BY_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
