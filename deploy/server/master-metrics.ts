@@ -5,9 +5,15 @@
 
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
-import { type PlanView, type RoomNotes, roomNotes, successorsOf, thrashOf } from "../../master/plan/index.js";
+import {
+  type CapacityNotes,
+  capacityNotes,
+  findReplacementHosts,
+  type PlanView,
+  thrashOf,
+} from "../../master/plan/index.js";
 import { hostFaults } from "../../master/views/host-notes.js";
-import type { Leading } from "../../master/views/leading.js";
+import type { LeaderState } from "../../master/views/leader-state.js";
 import { shardFindings } from "../../master/views/shard-views.js";
 import { splitFigures } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
@@ -46,7 +52,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
     Number(view !== undefined && mayPlan(view)),
   );
   set("shards_healthy", "Shards that are fully replicated and healthy", plan?.healthyShards ?? 0);
-  set("shards_unhealthy", "Under-replicated or unhealthy shards", plan?.ailingShards ?? 0);
+  set("shards_unhealthy", "Under-replicated or unhealthy shards", plan?.unhealthyShards ?? 0);
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
   const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
   set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
@@ -110,7 +116,7 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
     alike,
   );
   set("hosts_bad_targets", "Hosts that are avoided because copying a replica to them failed", badTargets);
-  const answering = [...(view?.detector.hosts.values() ?? [])].filter(({ inquiry }) => inquiry?.kind === "answered");
+  const answering = [...(view?.detector.hosts.values() ?? [])].filter(({ apiProbe }) => apiProbe?.kind === "answered");
   set("hosts_unheard", "Hosts that do not report over NATS, but answer on their API port", answering.length);
   set("hosts_up", "Hosts that are reporting", up);
   set(
@@ -121,12 +127,12 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
 }
 
 /** In a large deployment the forecast takes too long for a scrape, so a scrape shows what an earlier one began. */
-function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | undefined, scrapes: Scrapes): void {
+function updateRoomMetrics(master: Master, metrics: Metrics, leading: LeaderState | undefined, scrapes: Scrapes): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if there is too little disk space or heap for a repair, now or after the loss of one machine";
   const short = metrics.gauge("drumline_master_room_short", help);
-  const show = (room?: RoomNotes): void => {
+  const show = (room?: CapacityNotes): void => {
     disks.set(room?.disk.nearlyFull ?? 0);
     short.set(Number(room !== undefined && (room.disk.isShort || room.heap.isShort)));
   };
@@ -136,7 +142,7 @@ function updateRoomMetrics(master: Master, metrics: Metrics, leading: Leading | 
   } else if (env.now() >= (scrapes.forecastDueMs ?? 0)) {
     scrapes.forecastDueMs = env.now() + FORECAST_EVERY_MS;
     master.slicer
-      .run(roomNotes(leading.view, leading.plan), "background")
+      .run(capacityNotes(leading.view, leading.plan), "background")
       .then(show, (error: unknown) =>
         env.logger.error({ error: errorText(error) }, "could not calculate the hosts' free capacity"),
       );
@@ -149,7 +155,7 @@ function mayPlan({ detector, db, observeOnly }: PlanView): boolean {
 
 function hostCounts(view: PlanView | undefined): { readonly up: number; readonly away: number } {
   const hosts = view === undefined ? [] : [...view.detector.hosts.values()];
-  const successors = view === undefined ? undefined : successorsOf(view);
+  const successors = view === undefined ? undefined : findReplacementHosts(view);
   return {
     up: hosts.filter(({ liveness, state }) => liveness === "up" && !AWAY.has(state)).length,
     away: hosts.filter(({ hostId, state }) => AWAY.has(state) && !successors?.has(hostId)).length,

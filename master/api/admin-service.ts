@@ -12,9 +12,9 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
-import { roomNotes } from "../plan/index.js";
+import { capacityNotes } from "../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../views/keyspace-views.js";
-import type { Leading } from "../views/leading.js";
+import type { LeaderState } from "../views/leader-state.js";
 import { planShown } from "../views/plan-view.js";
 import { protectionOf } from "../views/protection.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
@@ -23,19 +23,18 @@ import { checkForce, MASTER_ROLES } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
 import { downloadBackup, getBackup, ownCalls, runBackup } from "./backup-calls.js";
 import { listBackups, readBackup } from "./backup-files.js";
-import { restoreCopy, resumeCopy } from "./copies.js";
 import { createShards } from "./create-shards.js";
-import type { Looking } from "./dashboard/dashboard-overview.js";
+import type { DashboardContext } from "./dashboard/dashboard-overview.js";
 import { look } from "./dashboard/dashboard-queries.js";
 import { Forwarder } from "./forward.js";
-import { acknowledgeLoss, type OrderContext, setHostState } from "./host-orders.js";
+import { type AdminContext, acknowledgeLoss, setHostState } from "./host-admin.js";
 import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
-import { changeMasters } from "./master-orders.js";
+import { changeMasters } from "./master-admin.js";
 import { recoverShards } from "./recover-shards.js";
 import { checkConfirmed, confirmRecovery } from "./recovery.js";
+import { restoreCopy, resumeCopy } from "./restore-keyspace.js";
 import { restoreShards } from "./restore-shards.js";
-import { setShardDefaults } from "./shard-defaults.js";
 import {
   cancelOperation,
   deleteShard,
@@ -46,7 +45,8 @@ import {
   scrub,
   setScheduler,
   updateShard,
-} from "./shard-orders.js";
+} from "./shard-admin.js";
+import { setShardDefaults } from "./shard-defaults.js";
 import { splitShard } from "./split-shard.js";
 
 /** Timeout of dashboard queries that are forwarded to the leader. */
@@ -107,7 +107,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   };
   const lookHere = async (question: string): Promise<string> => {
     const own = leadingOf(master);
-    if (own !== undefined) return await look(lookingAt(master, own), question);
+    if (own !== undefined) return await look(dashboardContextOf(master, own), question);
     const context = { signal: AbortSignal.timeout(LOOK_TIMEOUT_MS), metadata: new Metadata() };
     return (await forwarder.forward(MASTER_SERVICE.look, { question }, context)).json;
   };
@@ -116,7 +116,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
 
 function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
-  const leading = (): Leading | undefined => leadingOf(master);
+  const leading = (): LeaderState | undefined => leadingOf(master);
   // The NATS servers of this master, even if the leader answers: a loopback address only has a meaning with its
   // machine.
   const natsServers = (options.nats ?? []).flatMap((server) => publicServer(server) ?? []);
@@ -140,7 +140,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         }
       }
       const counts = own && (await master.slicer.run(shardCounts(own.view, own.plan), "urgent"));
-      const room = own && (await master.slicer.run(roomNotes(own.view, own.plan), "urgent"));
+      const room = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own ? (await master.slicer.run(keyspaceFigures(own.view), "urgent")).map(summaryOf) : [];
@@ -167,7 +167,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     }),
     getPlan: forwarder.atLeader(MASTER_SERVICE.getPlan, leading, (request, own) => planShown(own, request)),
     look: forwarder.atLeader(MASTER_SERVICE.look, leading, async ({ question }, own) => {
-      return { json: await look(lookingAt(master, own), question) };
+      return { json: await look(dashboardContextOf(master, own), question) };
     }),
     ...orders(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
@@ -203,10 +203,10 @@ type Orders =
 function orders(
   { env, master, settings }: AdminServiceOptions,
   forwarder: Forwarder,
-  leading: () => Leading | undefined,
+  leading: () => LeaderState | undefined,
 ): Pick<Handlers<typeof MASTER_SERVICE>, Orders> {
-  const at = ({ view }: Leading): OrderContext => ({ env, master, view });
-  const sure = (own: Leading): OrderContext => {
+  const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
+  const sure = (own: LeaderState): AdminContext => {
     checkConfirmed(own.view);
     return at(own);
   };
@@ -265,9 +265,9 @@ type BackupCalls = `${"run" | "get" | "download" | "read"}Backup` | "listBackups
 function backupCalls(
   { env, master, settings, backupDir }: AdminServiceOptions,
   forwarder: Forwarder,
-  leading: () => Leading | undefined,
+  leading: () => LeaderState | undefined,
 ): Pick<Handlers<typeof MASTER_SERVICE>, BackupCalls> {
-  const at = ({ view }: Leading): OrderContext => ({ env, master, view });
+  const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
   const service = MASTER_SERVICE;
   return {
     runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => runBackup(at(own), backupDir, r)),
@@ -290,13 +290,13 @@ function backupCalls(
 /**
  * Undefined until this master has taken over the leadership and made its first plan. Earlier answers would be wrong.
  */
-function leadingOf(master: Master): Leading | undefined {
+function leadingOf(master: Master): LeaderState | undefined {
   const view = master.loop.view();
   const plan = master.loop.lastPlan;
   return view === undefined || plan === undefined ? undefined : { view, plan };
 }
 
-function lookingAt(master: Master, leading: Leading): Looking {
+function dashboardContextOf(master: Master, leading: LeaderState): DashboardContext {
   const { deploymentId, timing } = master.options;
   const about = { deploymentId, masterId: master.replicaId, masters: master.members(), downAfterMs: timing.downMs };
   return { ...leading, slicer: master.slicer, about, protection: () => protectionOf(master, leading.view) };

@@ -14,7 +14,7 @@ import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec } from "./create-shards.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 interface AdoptRequest extends Audit {
   readonly shardId: ShardId;
@@ -27,7 +27,7 @@ interface AdoptRequest extends Audit {
  * with DL_ERR_REJECTED if masters could not manage it: it has no app, or its members are identified by address. A shard
  * that is already known is not an error.
  */
-export async function adoptShard(context: OrderContext, settings: ReplicaSettings, request: AdoptRequest) {
+export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;
   const { shardId, name, dryRun } = request;
   if (shardId < 1) throw invalid(`shard_id is ${shardId}, expected at least 1`);
@@ -39,7 +39,7 @@ export async function adoptShard(context: OrderContext, settings: ReplicaSetting
   if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} already exists`] };
   const found = adoptionOf(view, shardId, settings);
   if (found === undefined) {
-    const runs = view.image.replicasOf(shardId).length > 0;
+    const runs = view.reports.replicasOf(shardId).length > 0;
     if (!runs) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no reachable host runs shard ${shardId}`);
     const what = `shard ${shardId} runs without an app, and masters could not start it elsewhere`;
     throw new OpError("DL_ERR_REJECTED", what);
@@ -79,7 +79,7 @@ export function membersText(m: Membership): string {
 /** Uses the newest membership that any member reports. Undefined if no report contains membership and app. */
 export function adoptionOf(view: PlanView, shardId: ShardId, settings: ReplicaSettings): AdoptEntry | undefined {
   let best: { readonly membership: Membership; readonly app: string } | undefined;
-  for (const { info } of view.image.replicasOf(shardId)) {
+  for (const { info } of view.reports.replicasOf(shardId)) {
     if (info?.membership === undefined || info.fault !== "" || info.membership.voters.size === 0) continue;
     const { membership, app } = info;
     if (best === undefined || compareMembership(membership, best.membership) > 0) best = { membership, app };

@@ -2,11 +2,11 @@
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type PlanView, silentMemberHosts } from "../plan/index.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 /** Resolves to a view that has the answers. Rejects with DL_ERR_NOT_LEADER. */
 export async function askSilentMembers(
-  { master, view }: OrderContext,
+  { master, view }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<PlanView> {
   await master.silentHosts.askNow(

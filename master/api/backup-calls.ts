@@ -4,15 +4,10 @@ import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { pulled } from "../../shared/pulled.js";
 import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import {
-  type BackupOperation,
-  type BackupResult,
-  type DownloadPart,
-  downloadTarget,
-  type Master,
-} from "../loop/index.js";
+import { type BackupOperation, type BackupResult, type DownloadPart, downloadTarget } from "../backup/index.js";
+import type { Master } from "../loop/index.js";
 import { listOwnBackups, readOwnBackup, removeOwnBackup } from "./backup-files.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 interface RunRequest {
   readonly directory: string;
@@ -22,7 +17,7 @@ interface RunRequest {
 }
 
 /** `backupDir` is the setting of this master. */
-export async function runBackup({ master }: OrderContext, backupDir: string | undefined, request: RunRequest) {
+export async function runBackup({ master }: AdminContext, backupDir: string | undefined, request: RunRequest) {
   const { keep, mastersOnly } = request;
   const directory = request.directory || backupDir;
   if (directory === undefined)
@@ -35,7 +30,7 @@ export async function runBackup({ master }: OrderContext, backupDir: string | un
 }
 
 /** Throws DL_ERR_OPERATION_NOT_FOUND, or the error with which the backup has ended. */
-export function getBackup({ master }: OrderContext, { id }: { readonly id: string }) {
+export function getBackup({ master }: AdminContext, { id }: { readonly id: string }) {
   const operation = master.backups.recent.find((one) => one.id === id);
   if (operation !== undefined) return replyOf(operation);
   const why = "if another master has begun it, drumline backup list shows whether it is complete";
@@ -49,7 +44,7 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
   return { id, directory, ...progress, running: outcome === undefined, failed, ...lists };
 }
 
-export async function* downloadBackup(context: OrderContext, mastersOnly: boolean, signal: AbortSignal) {
+export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
   const { env, master } = context;
   let operation: BackupOperation | undefined;
   const parts = pulled<DownloadPart>((send) => {

@@ -11,7 +11,9 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { isRunName, listRuns, MANIFEST, type Master, type PeerAnswer, STARTED } from "../loop/index.js";
+import { isRunName, listRuns, MANIFEST, STARTED } from "../backup/index.js";
+import type { Master } from "../loop/index.js";
+import type { PeerAnswer } from "../members/index.js";
 
 /** Masters that share a directory may say different things of one backup. The earlier state is the better informed. */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];

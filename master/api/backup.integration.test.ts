@@ -8,7 +8,7 @@ import { isOpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
-import { checkExport } from "../loop/index.js";
+import { checkExport } from "../backup/index.js";
 
 /** The error code depends on the position of the changed byte. */
 function isDamage(error: unknown): boolean {

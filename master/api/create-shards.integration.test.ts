@@ -7,10 +7,10 @@ import { Slicer } from "../../shared/scheduling/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import type { Master } from "../loop/index.js";
-import type { Leading } from "../views/leading.js";
-import { restoreCopy } from "./copies.js";
+import type { LeaderState } from "../views/leader-state.js";
 import { createShards } from "./create-shards.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
+import { restoreCopy } from "./restore-keyspace.js";
 
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
@@ -52,8 +52,8 @@ test("three hosts of which one is dead take a new shard, but no copy from a back
   world.run(TIMING.disconnectedMs);
   assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
   const env = createRealEnv();
-  const context = { env, master: { slicer: new Slicer(env, 100) }, view: world.view() } as OrderContext;
+  const context = { env, master: { slicer: new Slicer(env, 100) }, view: world.view() } as AdminContext;
   const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
   const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
-  await assert.rejects(restoreCopy(context, {} as Leading, SETTINGS, request), /2 of 3 voters placed/);
+  await assert.rejects(restoreCopy(context, {} as LeaderState, SETTINGS, request), /2 of 3 voters placed/);
 });

@@ -93,7 +93,7 @@ export async function createShards(context: CreateContext, request: CreateReques
     reply.shardIds.push(await commit(shardRequest, places));
   }
   master.loop.poke();
-  return { ...reply, created, plan: [...reply.plan, ...hostWarnings(master.image, hostIds)] };
+  return { ...reply, created, plan: [...reply.plan, ...hostWarnings(master.reports, hostIds)] };
 }
 
 function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {

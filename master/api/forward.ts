@@ -6,7 +6,8 @@ import { type Client, Metadata } from "@grpc/grpc-js";
 import { type Access, CALLER_KEY, GrpcClient } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { type CallContext, callStream, callUnary, type Method } from "../../shared/wire/index.js";
-import type { Master, MasterMember } from "../loop/index.js";
+import type { Master } from "../loop/index.js";
+import type { MasterMember } from "../members/index.js";
 
 const FORWARDED = "drumline-forwarded";
 /** Long enough for a backup. The caller's own deadline ends other calls earlier. */
@@ -23,10 +24,10 @@ export class Forwarder {
   }
 
   /** Returns a handler that uses `local` while this master leads, and otherwise forwards the call to the leader. */
-  atLeader<Sent, Got extends Sent, ReplySent, ReplyGot extends ReplySent, Leading>(
+  atLeader<Sent, Got extends Sent, ReplySent, ReplyGot extends ReplySent, LeaderState>(
     method: Method<Sent, Got, ReplySent, ReplyGot, false>,
-    leading: () => Leading | undefined,
-    local: (request: Got, leading: Leading, context: CallContext) => ReplySent | Promise<ReplySent>,
+    leading: () => LeaderState | undefined,
+    local: (request: Got, leading: LeaderState, context: CallContext) => ReplySent | Promise<ReplySent>,
   ): (request: Got, context: CallContext) => Promise<ReplySent> {
     return async (request, context) => {
       const own = leading();

@@ -36,11 +36,11 @@ import {
   placeChange,
   unknownParentOf,
 } from "../plan/index.js";
-import type { Leading } from "../views/leading.js";
+import type { LeaderState } from "../views/leader-state.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
 /** Leaves room for the suffixes of the shards' names. */
@@ -64,8 +64,8 @@ interface CreateRequest {
  * DL_ERR_VERSION if the feature level is too low for keyspaces.
  */
 export async function createKeyspace(
-  context: OrderContext,
-  leading: Leading,
+  context: AdminContext,
+  leading: LeaderState,
   settings: ReplicaSettings,
   request: CreateRequest,
 ) {
@@ -159,7 +159,7 @@ function checkCount(count: number): void {
 }
 
 /** Rejects with DL_ERR_KEYSPACE_NOT_FOUND if a name is given and unknown. */
-export function listKeyspaces(leading: Leading, { name }: { readonly name: string }) {
+export function listKeyspaces(leading: LeaderState, { name }: { readonly name: string }) {
   const { keyspaces } = leading.view.db;
   const records = name === "" ? [...keyspaces.values()] : [keyspaceOf(leading, name)];
   const byName = (a: KeyspaceRecord, b: KeyspaceRecord): number => (a.name < b.name ? -1 : 1);
@@ -183,7 +183,11 @@ const OBJECTIONS_SHOWN = 3;
  * Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_INVALID_ARGUMENT, DL_ERR_UNSAFE if there are not enough hosts (unless
  * forced) or a split would pause for long (unless allowed), or DL_ERR_VERSION below feature level 3, for shards 4.
  */
-export async function changeKeyspace({ env, master, view }: OrderContext, leading: Leading, request: ChangeRequest) {
+export async function changeKeyspace(
+  { env, master, view }: AdminContext,
+  leading: LeaderState,
+  request: ChangeRequest,
+) {
   const record = keyspaceOf(leading, request.name);
   const members = namedMembers(request);
   const atMs = env.wallClockMs();
@@ -260,7 +264,7 @@ interface DeleteRequest extends Audit {
 }
 
 /** Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
-export async function deleteKeyspace({ env, master }: OrderContext, leading: Leading, request: DeleteRequest) {
+export async function deleteKeyspace({ env, master }: AdminContext, leading: LeaderState, request: DeleteRequest) {
   const { name, deleteShards: deletesShards, dryRun } = request;
   const { ranges } = keyspaceOf(leading, name);
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
@@ -291,13 +295,13 @@ export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailabl
   throw new OpError("DL_ERR_REJECTED", `${what}: delete the keyspace with its shards instead`);
 }
 
-function keyspaceOf({ view }: Leading, name: string): KeyspaceRecord {
+function keyspaceOf({ view }: LeaderState, name: string): KeyspaceRecord {
   const record = view.db.keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   return record;
 }
 
-function shown(leading: Leading, record: KeyspaceRecord) {
+function shown(leading: LeaderState, record: KeyspaceRecord) {
   const { name, spec, createdAtMs } = record;
   const { app, voters, nonVotings, witnesses, placement } = spec;
   const copy = copyStateOf(record, leading.view.db.shards);
@@ -326,7 +330,7 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
  * that cannot be asked. Rejects with DL_ERR_INVALID_ARGUMENT.
  */
 async function checkExistingRanges(
-  { master, view: { db } }: OrderContext,
+  { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<string[]> {
   // Shard 0 checks the ranges that it remembers, and one shard has all slots.

@@ -5,7 +5,7 @@ import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/input/bandwidth.js";
 import { bytesText } from "../../shared/text/size-text.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 const LIMIT_MAX = 10_000;
 
@@ -27,7 +27,7 @@ interface LimitsRequest extends Audit {
  * Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the
  * feature level is too low for a snapshot rate.
  */
-export async function setLimits({ env, master, view }: OrderContext, request: LimitsRequest) {
+export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
   const why = auditText(request);
   const before = view.db.limits;
   const others = request.reset ? DEFAULT_LIMITS : before;

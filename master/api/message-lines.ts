@@ -1,7 +1,7 @@
 /** Tells an operator what happens to the messages between objects when shards return to an earlier state. */
 import type { ShardId } from "../../shared/types/ids.js";
+import { linkedKeyspaces } from "../backup/index.js";
 import type { MasterView } from "../db/index.js";
-import { linkedKeyspaces } from "../loop/index.js";
 
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 

@@ -22,7 +22,7 @@ import {
 import { ROLES } from "../views/shard-views.js";
 import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 import { messageLines } from "./message-lines.js";
 
 const LINES_MAX = 200;
@@ -58,7 +58,7 @@ interface NotNow {
  * data is left), DL_ERR_UNSAFE (a silent member runs) or DL_ERR_OPERATION_OPEN. With DL_ERR_HOST_NOT_FOUND for
  * `giveUp`.
  */
-export async function recoverShards(context: OrderContext, plan: Plan, request: RecoverRequest) {
+export async function recoverShards(context: AdminContext, plan: Plan, request: RecoverRequest) {
   const { env, master } = context;
   const unknown = request.giveUp.find((hostId) => !context.view.db.hosts.has(hostId));
   if (unknown !== undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", unknown.slice(0, 128));

@@ -11,7 +11,7 @@ import type { PlanView } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 import { adoptionOf, membersText } from "./adopt-shard.js";
 import { type Audit, auditText } from "./audit.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 /**
  * Number of shard ids to skip if hosts are silent. Shards that were created after the backup may exist only on these
@@ -41,7 +41,7 @@ export function checkConfirmed({ masterLineage, db }: PlanView): void {
  * Rejects with DL_ERR_REJECTED if the given deployment id or lineage is wrong, or if the masters still wait for
  * reports.
  */
-export async function confirmRecovery(context: OrderContext, settings: ReplicaSettings, request: ConfirmRequest) {
+export async function confirmRecovery(context: AdminContext, settings: ReplicaSettings, request: ConfirmRequest) {
   const { env, master, view } = context;
   const { deploymentId } = view.db;
   const lineage = view.masterLineage;
@@ -78,10 +78,10 @@ export async function confirmRecovery(context: OrderContext, settings: ReplicaSe
 
 /** The facts that an operator should check before the confirmation. */
 function linesOf(view: PlanView, adopted: readonly AdoptEntry[]): string[] {
-  const { db, image } = view;
+  const { db, reports } = view;
   const known = [...db.shards.values()].filter((shard) => !shard.tombstone);
   const silent = silentHosts(view);
-  const nowhere = known.filter((shard) => image.replicasOf(shard.shardId).length === 0);
+  const nowhere = known.filter((shard) => reports.replicasOf(shard.shardId).length === 0);
   const lines = [
     `shard 0 knows ${known.length} shards, and ${[...db.hosts.values()].length} hosts: ${silent.length} are silent`,
     ...silent.map(
@@ -103,8 +103,8 @@ function silentHosts({ db, detector }: PlanView): HostRecord[] {
 }
 
 /** Shards that hosts report but that are missing in shard 0. */
-function unknownIds({ db, image }: PlanView): Set<ShardId> {
-  return new Set([...image.shardIds()].filter((shardId) => db.shards.get(shardId) === undefined));
+function unknownIds({ db, reports }: PlanView): Set<ShardId> {
+  return new Set([...reports.shardIds()].filter((shardId) => db.shards.get(shardId) === undefined));
 }
 
 function idle(view: PlanView, adopted: readonly AdoptEntry[]): ShardId[] {

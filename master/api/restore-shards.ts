@@ -11,12 +11,12 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { checkNotSplitSince, readManifest } from "../backup/index.js";
 import { checkSupported, type MasterView, retirementOf } from "../db/index.js";
-import { checkNotSplitSince, readManifest } from "../loop/index.js";
-import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
+import { type Plan, planRestore, type RestoreSpec, SOURCE } from "../plan/index.js";
 import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 import { messageLines } from "./message-lines.js";
 
 interface RestoreRequest extends Audit {
@@ -32,7 +32,7 @@ type Uploaded = Partial<{ [Field in keyof Exported | "shardId"]: number | null }
 
 interface Restored {
   readonly shardId: ShardId;
-  readonly order: RestoreOrder;
+  readonly order: RestoreSpec;
   readonly exported: Exported;
 }
 
@@ -45,9 +45,9 @@ interface Exported {
 
 /**
  * Rejects with DL_ERR_INVALID_ARGUMENT if the directory cannot be used. For explicitly named shards also with the
- * errors of `orderRestore`, and with those of reading an export.
+ * errors of `planRestore`, and with those of reading an export.
  */
-export async function restoreShards(context: OrderContext, plan: Plan, request: RestoreRequest) {
+export async function restoreShards(context: AdminContext, plan: Plan, request: RestoreRequest) {
   const { env, master } = context;
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
@@ -67,7 +67,7 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
     try {
       // The caller checks what it uploads, because only it has the manifest.
       if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
-      const order = orderRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
+      const order = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
       restored.push({ shardId, order, exported });
     } catch (error) {

@@ -5,7 +5,7 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkSpec, replaced } from "./create-shards.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 interface DefaultsRequest extends Audit, ShardDefaults {
   readonly fields: readonly string[];
@@ -18,7 +18,7 @@ interface DefaultsRequest extends Audit, ShardDefaults {
  * the feature level is too low for shard defaults.
  */
 export async function setShardDefaults(
-  { env, master, view }: OrderContext,
+  { env, master, view }: AdminContext,
   settings: ReplicaSettings,
   request: DefaultsRequest,
 ) {

@@ -4,7 +4,7 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { retirementOf, slotsByShard } from "../db/index.js";
 import { orderHalving } from "../plan/index.js";
 import { type Audit, auditText } from "./audit.js";
-import type { OrderContext } from "./host-orders.js";
+import type { AdminContext } from "./host-admin.js";
 
 interface SplitRequest extends Audit {
   readonly shardId: ShardId;
@@ -16,7 +16,7 @@ interface SplitRequest extends Audit {
  * Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_REJECTED, DL_ERR_OPERATION_OPEN, DL_ERR_VERSION below feature level 4,
  * and with DL_ERR_UNSAFE if the pause would be long, unless that is allowed.
  */
-export async function splitShard({ master, view }: OrderContext, request: SplitRequest) {
+export async function splitShard({ master, view }: AdminContext, request: SplitRequest) {
   const { shardId, dryRun, allowPause } = request;
   const { db } = view;
   if (db.shards.get(shardId)?.tombstone !== false) {

@@ -5,7 +5,7 @@ import { drumline } from "#gen/drumline.js";
 import { decodeHostDelta, decodeNodeHostInfo, nodeHostInfoToWire } from "../../shared/wire/index.js";
 import { bigDeployment, hostIdOf } from "../../test/kit/big-deployment.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
-import { ObservationImage } from "../detect/index.js";
+import { ReportStore } from "../detect/index.js";
 import { shardDetails } from "../views/shard-views.js";
 import { hostList } from "../views/views.js";
 
@@ -24,12 +24,16 @@ function oldReport(hostId: string, sequence: number) {
 
 test("hosts show their version: new ones, those of 0.1, which report none, and silent ones", () => {
   const big = bigDeployment({ hosts: 3, shards: 1, silent: 0, zones: 1 });
-  const image = new ObservationImage(1_000);
+  const reports = new ReportStore(1_000);
   const { NodeHostInfo, HostDelta } = drumline.v1;
   const builds = () =>
-    hostList({ ...big.view, image }).hosts.map(({ hostId, version, featureLevel }) => [hostId, version, featureLevel]);
-  image.onReport(info(hostIdOf(0), 1, { version: "0.2.0", featureLevel: 2 }));
-  image.onReport(decodeNodeHostInfo(NodeHostInfo.encode(oldReport(hostIdOf(1), 1)).finish()));
+    hostList({ ...big.view, reports }).hosts.map(({ hostId, version, featureLevel }) => [
+      hostId,
+      version,
+      featureLevel,
+    ]);
+  reports.onReport(info(hostIdOf(0), 1, { version: "0.2.0", featureLevel: 2 }));
+  reports.onReport(decodeNodeHostInfo(NodeHostInfo.encode(oldReport(hostIdOf(1), 1)).finish()));
   const expected = [
     [hostIdOf(0), "0.2.0", 2],
     [hostIdOf(1), "0.1", 1],
@@ -37,9 +41,9 @@ test("hosts show their version: new ones, those of 0.1, which report none, and s
   ];
   assert.deepEqual(builds(), expected);
   const delta = decodeHostDelta(HostDelta.encode({ info: oldReport(hostIdOf(1), 2), sums: SUMS }).finish());
-  assert.equal(image.onDelta(delta), undefined);
+  assert.equal(reports.onDelta(delta), undefined);
   assert.deepEqual(builds(), expected, "a report of what changed tells the same");
-  const { replicas } = shardDetails({ ...big.view, image }, big.plan, 1);
+  const { replicas } = shardDetails({ ...big.view, reports }, big.plan, 1);
   assert.deepEqual(
     replicas.map((replica) => replica.version),
     ["0.2.0", "0.1", ""],

@@ -10,7 +10,6 @@ import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { isLifeCommand, LIFE_READERS, type LifeCommand, writeLifeCommand } from "./life-commands.js";
 import {
   isOperatorCommand,
   OPERATOR_READERS,
@@ -24,8 +23,13 @@ import {
   writeRecoveryCommand,
 } from "./recovery-commands.js";
 import { isScrubCommand, SCRUB_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
+import {
+  isShardLifecycleCommand,
+  SHARD_LIFECYCLE_READERS,
+  type ShardLifecycleCommand,
+  writeShardLifecycleCommand,
+} from "./shard-commands.js";
 import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./state/backups.js";
-import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./state/copies.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./state/keyspaces.js";
 import { type MasterReplacement, readReplacement, writeReplacement } from "./state/master-replacement.js";
 import {
@@ -52,6 +56,12 @@ import {
   writeSpec,
   writeStep,
 } from "./state/records.js";
+import {
+  isRestoredKeyspaceCommand,
+  RESTORED_KEYSPACE_READERS,
+  type RestoredKeyspaceCommand,
+  writeRestoredKeyspaceCommand,
+} from "./state/restored-keyspaces.js";
 import { isSplitCommand, SPLIT_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
 import type {
   HostFacts,
@@ -147,9 +157,9 @@ export type Command =
   | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
   | { readonly kind: "setMasterReplacement"; readonly replacement: MasterReplacement | undefined }
   | BackupCommand
-  | CopyCommand
+  | RestoredKeyspaceCommand
   | KeyspaceCommand
-  | LifeCommand
+  | ShardLifecycleCommand
   | OperatorCommand
   | RecoveryCommand
   | ScrubCommand
@@ -216,9 +226,9 @@ export function encodeCommand(command: Command): Uint8Array {
   const version = versionOf(command);
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
-  else if (isCopyCommand(command)) writeCopyCommand(w, command);
+  else if (isRestoredKeyspaceCommand(command)) writeRestoredKeyspaceCommand(w, command);
   else if (isBackupCommand(command)) writeBackupCommand(w, command);
-  else if (isLifeCommand(command)) writeLifeCommand(w, command);
+  else if (isShardLifecycleCommand(command)) writeShardLifecycleCommand(w, command);
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
   else if (isRecoveryCommand(command)) writeRecoveryCommand(w, command);
   else if (isScrubCommand(command)) writeScrubCommand(w, command);
@@ -236,9 +246,9 @@ function versionOf(command: Command): RecordVersion {
 type OwnCommand = Exclude<
   Command,
   | BackupCommand
-  | CopyCommand
+  | RestoredKeyspaceCommand
   | KeyspaceCommand
-  | LifeCommand
+  | ShardLifecycleCommand
   | OperatorCommand
   | RecoveryCommand
   | ScrubCommand
@@ -425,9 +435,9 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
     replacement: r.bool() ? readReplacement(r) : undefined,
   }),
   ...BACKUP_READERS,
-  ...COPY_READERS,
+  ...RESTORED_KEYSPACE_READERS,
   ...KEYSPACE_READERS,
-  ...LIFE_READERS,
+  ...SHARD_LIFECYCLE_READERS,
   ...OPERATOR_READERS,
   ...RECOVERY_READERS,
   ...SCRUB_READERS,

@@ -5,8 +5,8 @@
 import type { Command } from "./commands.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
-import { type CopyCommand, isCopyCommand } from "./state/copies.js";
 import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
+import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import type { HostRecord, Operation, Severity } from "./state/types.js";
@@ -38,7 +38,7 @@ export function before(state: MasterState, command: Command): Before {
 }
 
 export function eventOf(command: Command, result: CommandResult, was: Before): NewEvent | undefined {
-  if (isCopyCommand(command)) return copyEvent(command, result);
+  if (isRestoredKeyspaceCommand(command)) return copyEvent(command, result);
   switch (command.kind) {
     case "registerHost":
       return hostEvent(command, was.host);
@@ -142,7 +142,7 @@ export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | unde
   return tell("shard.split", ` in keyspace ${split.keyspace}: ${halves.join(", ")}`);
 }
 
-function copyEvent(c: CopyCommand, { id }: CommandResult): NewEvent | undefined {
+function copyEvent(c: RestoredKeyspaceCommand, { id }: CommandResult): NewEvent | undefined {
   const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
   if (c.kind === "createCopy") return tell("copy.begun", `${c.spec.name}: ${c.places.length} shards from ${c.source}`);
   if (c.kind === "finishCopy") return id === 0 ? undefined : tell("copy.restored", c.reason);

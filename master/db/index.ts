@@ -1,10 +1,10 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
 
 export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
-export type { RecoverEntry } from "./life-commands.js";
 export { MasterDb } from "./machine.js";
 export type { AdoptEntry } from "./recovery-commands.js";
 export { type CommandResult, decodeResult } from "./result.js";
+export type { RecoverEntry } from "./shard-commands.js";
 export {
   applyBackupCommand,
   type BackupHistory,
@@ -13,7 +13,6 @@ export {
   NO_BACKUPS,
 } from "./state/backups.js";
 export { isReplicaId, specProblem } from "./state/check.js";
-export { copyStateOf, isRestoring, restoringKey } from "./state/copies.js";
 export { defaultAfterCreation, defaultAfterDeletion, defaultKeyspaceOf } from "./state/default-keyspace.js";
 export {
   areFirstSlots,
@@ -24,6 +23,7 @@ export {
   slotsOf,
 } from "./state/keyspaces.js";
 export type { MasterReplacement } from "./state/master-replacement.js";
+export { copyStateOf, isRestoring, restoringKey } from "./state/restored-keyspaces.js";
 export { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
 export {
   boundsOfSplit,

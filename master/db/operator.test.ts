@@ -65,12 +65,12 @@ test("cancel: recorded with reason and author; refused for a new shard and a hal
   );
 
   const second = applyCommand(state, open());
-  const newcomer = state.operations.get(second.id)?.steps[0]?.targets[0]?.replicaId ?? 0;
+  const newMember = state.operations.get(second.id)?.steps[0]?.targets[0]?.replicaId ?? 0;
   const four = [
     [1, "h1"],
     [2, "h2"],
     [3, "h3"],
-    [newcomer, "h4"],
+    [newMember, "h4"],
   ] as const;
   applyCommand(state, confirm(membership(9, four)));
   assert.equal(cancel(second.id), "DL_ERR_REJECTED", "the new member votes already");

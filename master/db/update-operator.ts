@@ -79,9 +79,9 @@ function cancelOperation(
   if (operation.kind === "split" && state.splits.get(shard.shardId)?.stage === "published") {
     return refused("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
   }
-  const newcomer = targetOf(operation, "promote");
-  if (newcomer !== undefined && shard.confirmed?.voters.has(newcomer.replicaId) === true) {
-    const what = `replica ${newcomer.replicaId} votes already, only the old one is still to go`;
+  const newMember = targetOf(operation, "promote");
+  if (newMember !== undefined && shard.confirmed?.voters.has(newMember.replicaId) === true) {
+    const what = `replica ${newMember.replicaId} votes already, only the old one is still to go`;
     return refused("DL_ERR_REJECTED", `operation ${c.operationId}: ${what}`);
   }
   closed(state, operation, { state: "canceled", note: c.reason, atMs: c.atMs });

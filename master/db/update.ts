@@ -7,24 +7,24 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
 import { before, eventOf, splitEvent } from "./events.js";
-import { isLifeCommand } from "./life-commands.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
+import { isShardLifecycleCommand } from "./shard-commands.js";
 import { applyBackupCommand } from "./state/backups.js";
 import { clip, isReplicaId } from "./state/check.js";
-import { isCopyCommand } from "./state/copies.js";
 import { isKeyspaceCommand } from "./state/keyspaces.js";
+import { isRestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import { isSplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
-import { applyCopyCommand } from "./update-copies.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";
-import { applyLifeCommand } from "./update-life.js";
 import { advanceOperation, finishOperation, openOperation } from "./update-operations.js";
 import { applyOperatorCommand, drainChange } from "./update-operator.js";
 import { applyRecoveryCommand } from "./update-recovery.js";
+import { applyRestoredKeyspaceCommand } from "./update-restored-keyspaces.js";
 import { applyScrubCommand } from "./update-scrub.js";
+import { applyShardLifecycleCommand } from "./update-shard-lifecycle.js";
 import { confirmMembership, createShard, tombstoneShard, updateSpec } from "./update-shards.js";
 import { applySplitCommand } from "./update-splits.js";
 
@@ -112,10 +112,10 @@ function dispatch(state: MasterState, command: Command): CommandResult {
       return ok();
     default:
       if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
-      if (isCopyCommand(command)) return applyCopyCommand(state, command);
+      if (isRestoredKeyspaceCommand(command)) return applyRestoredKeyspaceCommand(state, command);
       if (isSplitCommand(command)) return applySplitCommand(state, command);
       if (isScrubCommand(command)) return applyScrubCommand(state, command);
-      if (isLifeCommand(command)) return applyLifeCommand(state, command);
+      if (isShardLifecycleCommand(command)) return applyShardLifecycleCommand(state, command);
       return isRecoveryCommand(command) ? applyRecoveryCommand(state, command) : applyOperatorCommand(state, command);
   }
 }

@@ -3,12 +3,12 @@
  * present reads it through this class, so that one rule says which reports count.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { HostReport, LeaderClaim, ObservationView, ReplicaObservation } from "./observe.js";
+import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
 import type { DetectorView } from "./types.js";
 
 export interface Observed {
   readonly detector: Pick<DetectorView, "hosts">;
-  readonly image: ObservationView;
+  readonly reports: ReportView;
 }
 
 export class CurrentReports {
@@ -25,19 +25,19 @@ export class CurrentReports {
   };
 
   of(hostId: HostId): HostReport | undefined {
-    return this.has(hostId) ? this.#observed.image.report(hostId) : undefined;
+    return this.has(hostId) ? this.#observed.reports.of(hostId) : undefined;
   }
 
   all(): HostReport[] {
-    return [...this.#observed.image.reports()].filter(({ hostId }) => this.has(hostId));
+    return [...this.#observed.reports.all()].filter(({ hostId }) => this.has(hostId));
   }
 
   replicasOf(shardId: ShardId): ReplicaObservation[] {
-    return this.#observed.image.replicasOf(shardId).filter(({ hostId }) => this.has(hostId));
+    return this.#observed.reports.replicasOf(shardId).filter(({ hostId }) => this.has(hostId));
   }
 
   /** The replica that says that it leads, at whatever membership. */
   leaderOf(shardId: ShardId): LeaderClaim | undefined {
-    return this.#observed.image.leaderOf(shardId, this.has);
+    return this.#observed.reports.leaderOf(shardId, this.has);
   }
 }

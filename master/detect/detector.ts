@@ -17,17 +17,17 @@ import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { isConnecting } from "../../shared/types/report-rows.js";
 import { EffectiveClock } from "./clock.js";
-import { judgeLapses, noteMissed } from "./failing.js";
+import { recordUnreachable, updateFailingHosts } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
 import { type Attempt, type Contacts, judgeContacts } from "./isolation.js";
 import { MachineTally } from "./machines.js";
 import { OutageGuard } from "./outage.js";
 import type { DetectTiming } from "./timing.js";
 import type {
+  ApiProbe,
   DetectorView,
   HostState,
   HostView,
-  Inquiry,
   Liveness,
   Mode,
   ModeReason,
@@ -37,7 +37,7 @@ import { ZoneGuard } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
-const PENDING: Inquiry = { kind: "pending" };
+const PENDING: ApiProbe = { kind: "pending" };
 const ANSWERS = "answers on its API port: check its connection to NATS";
 const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
 const NO_ADDRESSES: ReadonlySet<string> = new Set();
@@ -68,7 +68,7 @@ export class FailureDetector {
   #failingAlike: readonly HostId[] = [];
   #downs = 0;
   /** The inquiry of a silent host that has no result yet. */
-  #unasked: Inquiry | undefined;
+  #unasked: ApiProbe | undefined;
   /** See Contacts. Updated at each tick. */
   #unreached: Contacts["unreached"] = new Set();
   /** Hosts that leaders on live hosts miss. Computed on demand, once per evaluation of all hosts. */
@@ -126,14 +126,14 @@ export class FailureDetector {
     const host = this.#track(info.hostId);
     const { verdict, why } = host.judge(info, this.#fresh(host));
     if (verdict === "stale" || verdict === "cloned") {
-      host.strangerUntilMs = this.#clock.nowMs + this.#timing.disconnectedMs;
-      host.stranger = why;
+      host.identityConflictUntilMs = this.#clock.nowMs + this.#timing.disconnectedMs;
+      host.identityConflict = why;
     }
     if (verdict !== "accepted") return verdict;
     host.hear(info, this.#clock.nowMs, this.#clock.gaps);
     for (const peer of info.silentPeers) {
       const target = this.#hosts.get(peer.target);
-      if (target !== undefined) noteMissed(host, target, peer, this.#clock.nowMs);
+      if (target !== undefined) recordUnreachable(host, target, peer, this.#clock.nowMs);
     }
     if (this.#leading && !this.#warm) this.#reported.add(info.hostId);
     return verdict;
@@ -143,19 +143,22 @@ export class FailureDetector {
   refusalOf(hostId: HostId, verdict: ReportVerdict): { readonly code: ErrorCode; readonly detail: string } | undefined {
     if (verdict !== "stale" && verdict !== "cloned") return undefined;
     const code = verdict === "stale" ? "DL_ERR_DATA_STALE" : "DL_ERR_HOST_CLONED";
-    return { code, detail: `the masters do not trust this directory: ${this.#hosts.get(hostId)?.stranger ?? ""}` };
+    return {
+      code,
+      detail: `the masters do not trust this directory: ${this.#hosts.get(hostId)?.identityConflict ?? ""}`,
+    };
   }
 
-  /** From now on a silent host counts as being asked until `onInquiry` gives the result. */
-  expectInquiries(): void {
+  /** From now on a silent host counts as being asked until `onApiProbe` gives the result. */
+  expectApiProbes(): void {
     this.#unasked = PENDING;
   }
 
   /** Returns false if the result is outdated, because the host has reported meanwhile. */
-  onInquiry(hostId: HostId, inquiry: Inquiry): boolean {
+  onApiProbe(hostId: HostId, apiProbe: ApiProbe): boolean {
     const host = this.#hosts.get(hostId);
     if (host === undefined || this.#fresh(host)) return false;
-    host.inquiry = inquiry;
+    host.apiProbe = apiProbe;
     return true;
   }
 
@@ -234,7 +237,7 @@ export class FailureDetector {
       this.#reported.clear();
       this.#outage.end();
       this.#zones.reset();
-      for (const host of this.#hosts.values()) host.inquiry = undefined;
+      for (const host of this.#hosts.values()) host.apiProbe = undefined;
       // A report may have been missed during an interruption, so an age that includes one is not reliable.
       for (const host of this.#hosts.values()) {
         if (!host.heard || host.gaps !== this.#clock.gaps) this.#restartTtl(host);
@@ -316,7 +319,7 @@ export class FailureDetector {
     this.#missed = undefined;
     this.#lookAtContacts();
     const nowMs = this.#clock.nowMs;
-    this.#failingAlike = judgeLapses([...this.#hosts.values()], this.#timing, nowMs);
+    this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, nowMs);
     let counted = 0;
     let known = 0;
     const outage = new MachineTally();
@@ -395,7 +398,7 @@ export class FailureDetector {
   }
 
   #liveness(host: TrackedHost): Liveness {
-    const liveness = host.liveness(this.#clock.nowMs, () => this.#missedByPeers(host));
+    const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
     // Hosts that fail alike keep coming back. One that stays silent for `downMs` is dead, whatever it did before.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
@@ -410,7 +413,7 @@ export class FailureDetector {
   }
 
   /** True if a leader on a live host does not hear from this one. */
-  #missedByPeers(host: TrackedHost): boolean {
+  #unreachableForPeers(host: TrackedHost): boolean {
     this.#missed ??= this.#missedTargets();
     const address = host.registered?.raftAddress;
     return this.#missed.has(host.hostId) || (address !== undefined && this.#missed.has(address));
@@ -423,15 +426,15 @@ export class FailureDetector {
   #missedTargets(): ReadonlySet<Target> {
     const missed = new Set<Target>();
     const answering = new Set<HostId>();
-    for (const witness of this.#hosts.values()) {
-      if (!this.#fresh(witness)) continue;
-      for (const { hostId, connected } of witness.contacts) if (connected) answering.add(hostId);
+    for (const reporter of this.#hosts.values()) {
+      if (!this.#fresh(reporter)) continue;
+      for (const { hostId, connected } of reporter.contacts) if (connected) answering.add(hostId);
     }
-    for (const witness of this.#hosts.values()) {
-      if (!this.#fresh(witness)) continue;
-      for (const target of witness.missing) missed.add(target);
-      if (witness.isolation !== "") continue;
-      for (const { hostId, failingMs } of witness.contacts) {
+    for (const reporter of this.#hosts.values()) {
+      if (!this.#fresh(reporter)) continue;
+      for (const target of reporter.missing) missed.add(target);
+      if (reporter.isolation !== "") continue;
+      for (const { hostId, failingMs } of reporter.contacts) {
         if (failingMs >= this.#timing.peerEvidenceMs && !answering.has(hostId)) missed.add(hostId);
       }
     }
@@ -491,15 +494,15 @@ export class FailureDetector {
     if (host.registered?.removed === true) return "Removed";
     if (host.registered?.maintenance === true) return "Maintenance";
     const nowMs = this.#clock.nowMs;
-    const stranger = nowMs < host.strangerUntilMs;
-    if (stranger && !this.#fresh(host)) return "Refused";
+    const identityConflict = nowMs < host.identityConflictUntilMs;
+    if (identityConflict && !this.#fresh(host)) return "Refused";
     if (liveness === "unknown") return "Unknown";
     if (liveness === "disconnected") return "Disconnected";
     if (liveness === "down") return "Down";
     const registered = host.registered?.dataSetId;
     if (registered !== undefined && host.dataSetId !== registered) return "Wiped";
     if (host.directoryFault !== "") return "Refused";
-    if (stranger) return "Cloned";
+    if (identityConflict) return "Cloned";
     if (host.stopping) return "Stopping";
     if (host.isAvoided(nowMs) && host.isolation === "") return "Failing";
     if (liveness === "suspect" || nowMs < host.coolUntilMs) return "Suspect";
@@ -511,30 +514,30 @@ export class FailureDetector {
     const liveness = this.#liveness(host);
     this.#settle(host, liveness);
     const ageMs = this.#clock.nowMs - host.baseMs;
-    const missedByPeers = liveness === "down" || (liveness === "disconnected" && this.#missedByPeers(host));
+    const unreachableForPeers = liveness === "down" || (liveness === "disconnected" && this.#unreachableForPeers(host));
     const { hostId, state, sinceMs, incarnation, dataSetId } = host;
     const fresh = this.#fresh(host);
-    const inquiry = fresh || host.registered === undefined ? undefined : (host.inquiry ?? this.#unasked);
-    const lapses = state === "Failing" ? "" : host.lapseText(this.#clock.nowMs);
-    const present = this.#reason(host, liveness, missedByPeers);
-    const own = lapses === "" || present === "" ? present + lapses : `${present}; it ${lapses}`;
-    const reason = inquiry?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
+    const apiProbe = fresh || host.registered === undefined ? undefined : (host.apiProbe ?? this.#unasked);
+    const failureHistory = state === "Failing" ? "" : host.recentFailuresText(this.#clock.nowMs);
+    const present = this.#reason(host, liveness, unreachableForPeers);
+    const own = failureHistory === "" || present === "" ? present + failureHistory : `${present}; it ${failureHistory}`;
+    const reason = apiProbe?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
     const reached = !this.#unreached.has(hostId);
     const fails = (host.fails(this.#clock.nowMs) || host.isCutOff(this.#clock.nowMs)) && !this.#isHeld(host);
-    const isUnsteady = host.lapses.isUnsteady(this.#clock.nowMs);
-    const crashingSinceMs = host.lapses.crashingSinceMs(this.#clock.nowMs);
-    const lastCrashMs = crashingSinceMs === undefined ? undefined : host.lapses.lastCrashMs;
+    const isUnsteady = host.failureHistory.isUnsteady(this.#clock.nowMs);
+    const crashingSinceMs = host.failureHistory.crashingSinceMs(this.#clock.nowMs);
+    const lastCrashMs = crashingSinceMs === undefined ? undefined : host.failureHistory.lastCrashMs;
     const evidence = {
-      missedByPeers,
+      unreachableForPeers,
       reached,
       reason,
-      inquiry,
-      lines: host.lines,
+      apiProbe,
+      roundTrips: host.roundTrips,
       fails,
       isUnsteady,
       crashingSinceMs,
       lastCrashMs,
-      crashedMs: Number.isFinite(host.lapses.lastCrashMs) ? host.lapses.lastCrashMs : undefined,
+      crashedMs: Number.isFinite(host.failureHistory.lastCrashMs) ? host.failureHistory.lastCrashMs : undefined,
       returnedMs: host.returnedMs,
     };
     // While its zone is held, the host is still expected back.
@@ -558,9 +561,11 @@ export class FailureDetector {
       case "Down":
         return `${silent}, and leaders cannot reach it`;
       case "Refused":
-        return host.directoryFault === "" ? `its directory is an old copy: ${host.stranger}` : host.directoryFault;
+        return host.directoryFault === ""
+          ? `its directory is an old copy: ${host.identityConflict}`
+          : host.directoryFault;
       case "Cloned":
-        return `a second process reports with this host's identity and is refused: ${host.stranger}`;
+        return `a second process reports with this host's identity and is refused: ${host.identityConflict}`;
       case "Isolated":
         return `its peers cannot reach it: ${host.isolation}`;
       case "Wiped":
@@ -586,7 +591,7 @@ export class FailureDetector {
 
   #outageReason(): ModeReason {
     const awaited = this.#awaited;
-    const answers = (hostId: HostId): boolean => this.#hosts.get(hostId)?.inquiry?.kind === "answered";
+    const answers = (hostId: HostId): boolean => this.#hosts.get(hostId)?.apiProbe?.kind === "answered";
     return { kind: "outage", gone: awaited.filter((hostId) => !answers(hostId)), running: awaited.filter(answers) };
   }
 }

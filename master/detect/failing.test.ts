@@ -1,7 +1,7 @@
 /** Tests whom the masters believe when one host misses another. master/plan/permanent-faults.integration.test.ts has the consequences. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { noteMissed } from "./failing.js";
+import { recordUnreachable } from "./failing.js";
 import { TrackedHost } from "./host.js";
 import { deriveTiming } from "./timing.js";
 
@@ -13,8 +13,8 @@ function accuse(isolated: readonly string[]): number {
   const witness = new TrackedHost("witness", TIMING, 0, 0);
   const target = new TrackedHost("target", TIMING, 0, 0);
   for (const host of [witness, target]) if (isolated.includes(host.hostId)) host.setIsolation("no route", 0);
-  noteMissed(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, NOW_MS);
-  return target.lapses.summary(NOW_MS).absences;
+  recordUnreachable(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, NOW_MS);
+  return target.failureHistory.summary(NOW_MS).absences;
 }
 
 test("a host that is cut off does not make a sound one look failing", () => {
@@ -25,12 +25,12 @@ test("a host that has lately kept failing is believed about a silent peer, but n
   const nowMs = TIMING.steadyMs + TIMING.downMs;
   const absences = [0, nowMs].map((reportedMs) => {
     const witness = new TrackedHost("witness", TIMING, 0, 0);
-    witness.lapses.noteCrash(0, 1);
+    witness.failureHistory.noteCrash(0, 1);
     witness.fail(1);
     assert.deepEqual([witness.fails(nowMs), witness.isAvoided(nowMs)], [false, true]);
     const target = Object.assign(new TrackedHost("target", TIMING, 0, 0), { reportedMs });
-    noteMissed(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, nowMs);
-    return target.lapses.summary(nowMs).absences;
+    recordUnreachable(witness, target, { target: target.hostId, silentMs: 5_000, unreachable: true }, nowMs);
+    return target.failureHistory.summary(nowMs).absences;
   });
   assert.deepEqual(absences, [1, 0]);
 });

@@ -7,10 +7,10 @@ import { backoffMs } from "../../shared/backoff.js";
 import { spanText } from "../../shared/text/duration.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
-import { Lapses } from "./lapses.js";
-import { type Line, measured } from "./line.js";
+import { FailureHistory } from "./failure-history.js";
+import { type RoundTrip, updateRoundTrip } from "./round-trip.js";
 import type { DetectTiming } from "./timing.js";
-import type { HostState, Inquiry, Liveness, RegisteredHost } from "./types.js";
+import type { ApiProbe, HostState, Liveness, RegisteredHost } from "./types.js";
 
 /**
  * stale: the report is from an older start, an older copy of the directory, or a replaced data set. cloned: it is from
@@ -47,7 +47,7 @@ export class TrackedHost {
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
   /** The lines to these contacts. */
-  lines: ReadonlyMap<HostId, Line> = new Map();
+  roundTrips: ReadonlyMap<HostId, RoundTrip> = new Map();
   /** Effective time since which this start has been reporting without a long silence. */
   steadySinceMs: number;
   state: HostState = "Unknown";
@@ -59,7 +59,7 @@ export class TrackedHost {
   /** See HostView. Only a report resets it, a restarted timeout does not. */
   longSilent = false;
   /** The last result of asking the host directly, since the host's last report. */
-  inquiry: Inquiry | undefined;
+  apiProbe: ApiProbe | undefined;
   /** Value of the label `machine` in its last report; empty = none. */
   machine = "";
   coolUntilMs = -1;
@@ -67,14 +67,14 @@ export class TrackedHost {
   /** See HostView. */
   returnedMs: number | undefined;
   /**
-   * Until this time, another process or an old directory counts as reporting with this host's identity. `stranger`
+   * Until this time, another process or an old directory counts as reporting with this host's identity. `identityConflict`
    * holds the reason.
    */
-  strangerUntilMs = -1;
-  stranger = "";
+  identityConflictUntilMs = -1;
+  identityConflict = "";
   /** The fault for which the host itself refuses its directory. */
   directoryFault = "";
-  readonly lapses: Lapses;
+  readonly failureHistory: FailureHistory;
   /** Effective time of its last report. A restarted timeout does not change it. */
   reportedMs = Number.NEGATIVE_INFINITY;
   /** Until this time it was absent on purpose, so its peers had a good reason to miss it. */
@@ -99,7 +99,7 @@ export class TrackedHost {
 
   constructor(hostId: HostId, timing: DetectTiming, nowMs: number, gaps: number) {
     this.#timing = timing;
-    this.lapses = new Lapses(timing);
+    this.failureHistory = new FailureHistory(timing);
     this.hostId = hostId;
     this.baseMs = nowMs;
     this.sinceMs = nowMs;
@@ -171,7 +171,7 @@ export class TrackedHost {
       this.dataSetId === info.dataSetId &&
       this.incarnation !== undefined &&
       info.incarnation.counter > this.incarnation.counter;
-    this.#noteLapses(restarted, nowMs);
+    this.#recordFailures(restarted, nowMs);
     if (restarted) this.returnedMs = nowMs;
     // After a cold start, or a restart of this master, only the uptime shows that the host has just restarted.
     else if (this.incarnation === undefined && info.incarnation.counter > 1 && info.uptimeMs !== undefined)
@@ -194,24 +194,26 @@ export class TrackedHost {
     this.silentSinceMs = undefined;
     this.longSilent = false;
     this.reporting = true;
-    this.inquiry = undefined;
+    this.apiProbe = undefined;
     this.machine = info.labels["machine"] ?? "";
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];
-    this.lines = new Map(this.contacts.map((to) => [to.hostId, measured(to, this.lines.get(to.hostId))]));
+    this.roundTrips = new Map(
+      this.contacts.map((to) => [to.hostId, updateRoundTrip(to, this.roundTrips.get(to.hostId))]),
+    );
   }
 
-  #noteLapses(restarted: boolean, nowMs: number): void {
+  #recordFailures(restarted: boolean, nowMs: number): void {
     // Its peers need a moment to connect again.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
-    else if (!restarted) this.lapses.noteReport(nowMs - this.reportedMs, nowMs);
+    else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
     // If this master could not hear for a while, it may have missed the announcement.
-    else if (this.heard && !this.inMaintenance) this.lapses.noteCrash(this.reportedMs, nowMs);
+    else if (this.heard && !this.inMaintenance) this.failureHistory.noteCrash(this.reportedMs, nowMs);
   }
 
   /** The peers that have missed it lately. */
-  accusers(nowMs: number): HostId[] {
+  reportedBy(nowMs: number): HostId[] {
     for (const [hostId, atMs] of this.missedBy) if (nowMs - atMs > this.#timing.suspectMs) this.missedBy.delete(hostId);
     return [...this.missedBy.keys()];
   }
@@ -243,7 +245,7 @@ export class TrackedHost {
 
   /** Must be called as long as its lapses are too many. */
   fail(nowMs: number): void {
-    const lastMs = this.lapses.lastMs;
+    const lastMs = this.failureHistory.lastMs;
     if (!this.fails(nowMs)) this.#countFailure(nowMs - this.coolUntilMs, 2);
     this.#failFrom(lastMs);
   }
@@ -262,28 +264,28 @@ export class TrackedHost {
   }
 
   /** Its recent crashes and absences; empty if there was at most one. */
-  lapseText(nowMs: number): string {
-    if (!this.fails(nowMs) && !this.lapses.isUnsteady(nowMs)) return "";
-    const { crashes, absences, missedMs } = this.lapses.summary(nowMs);
+  recentFailuresText(nowMs: number): string {
+    if (!this.fails(nowMs) && !this.failureHistory.isUnsteady(nowMs)) return "";
+    const { crashes, absences, missedMs } = this.failureHistory.summary(nowMs);
     const texts = [
       crashes === 0 ? "" : `crashed ${timesText(crashes)}`,
       absences === 0 ? "" : `was unreachable for its peers ${timesText(absences)} (${spanText(missedMs)} in total)`,
     ];
     const what = texts.filter((text) => text !== "").join(" and ");
-    return what === "" ? "" : `${what} in the last ${spanText(this.#timing.lapseWindowMs)}`;
+    return what === "" ? "" : `${what} in the last ${spanText(this.#timing.failureWindowMs)}`;
   }
 
   failureText(nowMs: number): string {
     const seconds = Math.ceil((this.coolUntilMs - nowMs) / 1_000);
     const what = this.#failures > 1 ? `failed ${this.#failures} times in a row` : "has kept failing";
     const avoided = `${what}: it gets no replicas for ${seconds} s more`;
-    const lapses = this.fails(nowMs) ? this.lapseText(nowMs) : "";
-    return lapses === "" ? avoided : `${lapses}, so its leaders and replicas must leave; ${avoided}`;
+    const failureHistory = this.fails(nowMs) ? this.recentFailuresText(nowMs) : "";
+    return failureHistory === "" ? avoided : `${failureHistory}, so its leaders and replicas must leave; ${avoided}`;
   }
 
   /** Its lapses had a cause outside this host. */
   excuse(nowMs: number): void {
-    this.lapses.excuse(nowMs);
+    this.failureHistory.excuse(nowMs);
     if (this.isAvoided(nowMs)) this.coolUntilMs = -1;
     this.#failures = 0;
     this.#penalty = 0;
@@ -296,7 +298,7 @@ export class TrackedHost {
     this.inMaintenance = isOn;
     if (!isOn) this.returnedMs = nowMs;
     this.excuse(nowMs);
-    this.lapses.forget(nowMs);
+    this.failureHistory.forget(nowMs);
     this.expectedFromMs = nowMs;
     this.coolUntilMs = -1;
   }

@@ -8,16 +8,16 @@ export {
   type HostReport,
   type LeaderClaim,
   type Mismatch,
-  ObservationImage,
-  type ObservationView,
   type ReplicaObservation,
-} from "./observe.js";
+  ReportStore,
+  type ReportView,
+} from "./report-store.js";
 export { type DetectTiming, deriveTiming, timingProblems } from "./timing.js";
 export {
+  type ApiProbe,
   type DetectorView,
   type HostState,
   type HostView,
-  type Inquiry,
   type Liveness,
   type Mode,
   type ModeReason,

@@ -45,7 +45,7 @@ export interface DetectTiming extends ControlTiming {
    */
   readonly failCoolMaxMs: number;
   /** The crashes and absences of a host within this time decide whether it is failing. */
-  readonly lapseWindowMs: number;
+  readonly failureWindowMs: number;
   /** After this long without a crash or an absence, a host has stopped failing. */
   readonly steadyMs: number;
   /** Two running hosts either connect within this time or cannot: a connect timeout, a backoff and two reports. */
@@ -66,7 +66,7 @@ export function deriveTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectTimi
     outageExitMs: Math.min(60_000, downMs),
     flapCoolMs: Math.min(30_000, downMs * 0.6),
     flapWindowMs: downMs * 2,
-    lapseWindowMs: downMs * 4,
+    failureWindowMs: downMs * 4,
     steadyMs: downMs * 2,
     reachMs: Math.max(control.suspectMs, 4_000),
     failCoolMaxMs: Math.min(86_400_000, downMs * 24),

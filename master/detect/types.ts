@@ -2,7 +2,7 @@
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { DataSetId, HostId, Incarnation, ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
-import type { Line } from "./line.js";
+import type { RoundTrip } from "./round-trip.js";
 
 /**
  * Up: reports regularly. Restarted: Up, and started a moment ago. Suspect: its report is overdue, or it returned from a
@@ -33,7 +33,7 @@ export type HostState =
 export type Liveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
 
 /** The result of asking a silent host on its API port, directly and through other hosts. */
-export type Inquiry =
+export type ApiProbe =
   | { readonly kind: "pending" }
   | { readonly kind: "unanswered"; readonly why: string }
   | {
@@ -70,7 +70,7 @@ export interface HostView {
   /** Effective time of its last restart, or of the end of its last maintenance. The first start does not count. */
   readonly returnedMs?: number | undefined;
   /** Undefined while the host is fresh, and if it is not registered. */
-  readonly inquiry?: Inquiry | undefined;
+  readonly apiProbe?: ApiProbe | undefined;
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;
@@ -78,11 +78,11 @@ export interface HostView {
   readonly incarnation: Incarnation | undefined;
   readonly dataSetId: DataSetId | undefined;
   /** Leaders on other hosts do not hear from it. */
-  readonly missedByPeers: boolean;
+  readonly unreachableForPeers: boolean;
   /** It has connections with peers in both directions, or no peer tries to connect (as with older versions). */
   readonly reached: boolean;
   /** The lines to the few hosts that it probes. */
-  readonly lines?: ReadonlyMap<HostId, Line>;
+  readonly roundTrips?: ReadonlyMap<HostId, RoundTrip>;
   readonly reason: string;
 }
 

@@ -8,10 +8,10 @@
 
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
+import type { BackupOptions } from "../backup/index.js";
 import { type BackupScheduleRecord, supports } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { BackupOptions } from "./backup/backup.js";
 import { nextTime } from "./cron.js";
 import type { Master } from "./master.js";
 
@@ -122,9 +122,9 @@ export class BackupSchedule {
   }
 
   /** Rebuilt masters may lack shards, and their backup could push out the backup that is being restored. */
-  #canMakeUp({ db, image, detector, masterLineage }: PlanView, nowMs: number): boolean {
+  #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;
-    const current = new CurrentReports({ detector, image });
+    const current = new CurrentReports({ detector, reports });
     const isLed = (shardId: number): boolean => current.replicasOf(shardId).some(({ info }) => info?.isLeader);
     const isWhole = [...db.shards.values()].every(({ shardId, tombstone }) => tombstone || isLed(shardId));
     return isWhole || nowMs - this.#followedAtMs >= SHARDS_WAIT_MS;

@@ -11,7 +11,7 @@ import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/in
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { MasterState } from "../db/index.js";
-import { ObservationImage } from "../detect/index.js";
+import { ReportStore } from "../detect/index.js";
 import { BootstrapGuard, type BootstrapGuardOptions } from "./bootstrap-guard.js";
 
 const DEPLOYMENT = 7;
@@ -22,10 +22,10 @@ async function open(move?: BootstrapGuardOptions["move"]) {
   const broker = new SimBroker({ env: time.env });
   const [bus, other] = [broker.createBus("a"), broker.createBus("b")];
   await time.run(0);
-  const image = new ObservationImage(1_000);
+  const reports = new ReportStore(1_000);
   const env = { ...createRealEnv(), ...time.env };
-  const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId: DEPLOYMENT, listenMs: LISTEN_MS, move });
-  return { time, broker, bus, other, image, bootstrapGuard };
+  const bootstrapGuard = new BootstrapGuard({ env, bus, reports, deploymentId: DEPLOYMENT, listenMs: LISTEN_MS, move });
+  return { time, broker, bus, other, reports, bootstrapGuard };
 }
 
 function obeyed(lineage: number, term: number) {
@@ -51,8 +51,8 @@ test("the first leader listens without interruption before it initializes the de
 });
 
 test("the guard ends early when hosts have answered its call, and none has obeyed a master", async () => {
-  const { time, other, image, bootstrapGuard } = await open();
-  other.subscribe(rollCallSubject(DEPLOYMENT), () => image.onReport(obeyed(0, 0)));
+  const { time, other, reports, bootstrapGuard } = await open();
+  other.subscribe(rollCallSubject(DEPLOYMENT), () => reports.onReport(obeyed(0, 0)));
   bootstrapGuard.whyNotInitialised();
   await time.run(900);
   assert.match(bootstrapGuard.whyNotInitialised(), /checking/, "other masters and hosts get time to object");
@@ -61,14 +61,14 @@ test("the guard ends early when hosts have answered its call, and none has obeye
 });
 
 test("a host that objects after an early end stops the masters for good; one that they registered does not", async () => {
-  const { time, image, bootstrapGuard } = await open();
+  const { time, reports, bootstrapGuard } = await open();
   const db = new MasterState().view();
   const own = { lineage: 0, term: 5 };
-  image.onReport({ ...obeyed(0, 0), hostId: "h2" });
+  reports.onReport({ ...obeyed(0, 0), hostId: "h2" });
   bootstrapGuard.whyNotInitialised();
   await time.run(1_000);
   assert.equal(bootstrapGuard.whyNotInitialised(), "");
-  image.onStranger(obeyed(0, 3));
+  reports.onStranger(obeyed(0, 3));
   const registered = Object.create(db, { hosts: { value: new Map([["h1", {}]]) } });
   assert.equal(bootstrapGuard.whyObserveOnly(registered, own), "");
   assert.match(bootstrapGuard.whyObserveOnly(db, own), /refused: host h1 has obeyed masters/);
@@ -97,12 +97,12 @@ test("leading masters of the same deployment are detected; those of another one 
 });
 
 test("hosts that obeyed masters show that the deployment existed before", async () => {
-  const { time, image, bootstrapGuard } = await open();
-  image.onReport(obeyed(0, 0));
+  const { time, reports, bootstrapGuard } = await open();
+  reports.onReport(obeyed(0, 0));
   bootstrapGuard.whyNotInitialised();
   await time.run(LISTEN_MS);
   assert.equal(bootstrapGuard.whyNotInitialised(), "", "hosts that never obeyed anybody are no reason against it");
-  image.onReport(obeyed(0, 3));
+  reports.onReport(obeyed(0, 3));
   assert.match(
     bootstrapGuard.whyNotInitialised(),
     /refused: host h1 has obeyed masters of deployment 7 \(lineage 0, term 3\)/,
@@ -110,11 +110,11 @@ test("hosts that obeyed masters show that the deployment existed before", async 
 });
 
 test("a host that sends only changes to its former masters also shows it", async () => {
-  const { time, image, bootstrapGuard } = await open();
+  const { time, reports, bootstrapGuard } = await open();
   bootstrapGuard.whyNotInitialised();
   const change = obeyed(0, 3);
-  assert.equal(image.takesDelta(change), false);
-  image.onStranger(change);
+  assert.equal(reports.takesDelta(change), false);
+  reports.onStranger(change);
   await time.run(LISTEN_MS);
   assert.match(
     bootstrapGuard.whyNotInitialised(),
@@ -123,9 +123,9 @@ test("a host that sends only changes to its former masters also shows it", async
 });
 
 test("masters only observe with an older term than hosts have obeyed, and in an unconfirmed lineage", async () => {
-  const { image, bootstrapGuard } = await open();
+  const { reports, bootstrapGuard } = await open();
   const db = new MasterState();
-  image.onReport(obeyed(1, 5));
+  reports.onReport(obeyed(1, 5));
   const why = (lineage: number, term: number): string => bootstrapGuard.whyObserveOnly(db.view(), { lineage, term });
   db.confirmedLineage = 1;
   assert.equal(why(1, 5), "");

@@ -19,13 +19,13 @@ import { errorText } from "../../shared/errors.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/index.js";
 import type { MasterView } from "../db/index.js";
-import type { ObservationView } from "../detect/index.js";
-import type { Move } from "./members/confirm-move.js";
+import type { ReportView } from "../detect/index.js";
+import type { Move } from "../members/index.js";
 
 export interface BootstrapGuardOptions {
   readonly env: Env;
   readonly bus: Bus;
-  readonly image: ObservationView;
+  readonly reports: ReportView;
   readonly deploymentId: number;
   /** Time for which the first leader listens for objections. Every host reports within it. */
   readonly listenMs: number;
@@ -64,7 +64,7 @@ export class BootstrapGuard {
 
   /** Why the deployment must not be initialised (yet); empty = it may be. */
   whyNotInitialised(): string {
-    const { env, bus, image, deploymentId } = this.#options;
+    const { env, bus, reports, deploymentId } = this.#options;
     if (!bus.status().connected) {
       this.stop();
       return "not initialised: the first leader must check the bus for other masters, and is not connected to it";
@@ -76,7 +76,7 @@ export class BootstrapGuard {
     }
     const objection = this.#objection(() => true);
     if (objection !== "") return objection;
-    const [witness] = image.witnesses();
+    const [witness] = reports.witnesses();
     const isAnswered = witness !== undefined && env.now() - this.#sinceMs >= ANSWER_MS;
     return this.isListening && !isAnswered ? "not initialised yet: checking for other masters" : "";
   }
@@ -139,7 +139,11 @@ export class BootstrapGuard {
 
   #highestObeyed(counts: (hostId: string) => boolean): { readonly hostId: string; readonly fence: Fence } | undefined {
     let highest: { readonly hostId: string; readonly fence: Fence } | undefined;
-    for (const { hostId, highestMasterLineage: lineage, highestMasterTerm: term } of this.#options.image.witnesses()) {
+    for (const {
+      hostId,
+      highestMasterLineage: lineage,
+      highestMasterTerm: term,
+    } of this.#options.reports.witnesses()) {
       const fence = { lineage, term };
       if (isAbove(fence, highest?.fence ?? NOBODY) && counts(hostId)) highest = { hostId, fence };
     }

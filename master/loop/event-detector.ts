@@ -112,13 +112,13 @@ export class EventDetector {
   }
 
   /** One event when a shard gets a replica that does not keep up, and one for each damaged replica: its disk is suspect. */
-  #stalls({ wallClockMs: atMs, image }: PlanView, { shards }: Plan): Command[] {
+  #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): Command[] {
     const known = this.#troubled;
     this.#troubled = new Set();
     const news: Command[] = [];
     for (const { shardId, troubles = [] } of shards) {
       if (troubles.length === 0) continue;
-      const damaged = image.replicasOf(shardId).filter(({ info }) => info?.trouble?.kind === "damaged");
+      const damaged = reports.replicasOf(shardId).filter(({ info }) => info?.trouble?.kind === "damaged");
       const keys = damaged.length === 0 ? [`${shardId}`] : damaged.map(({ replicaId }) => `${shardId}.${replicaId}`);
       for (const key of keys) this.#troubled.add(key);
       if (keys.every((key) => known.has(key)) || news.length >= SHARDS_MAX) continue;

@@ -16,7 +16,7 @@ import {
 } from "../../shared/wire/index.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import { DeploymentClock, deriveTiming, FailureDetector, ObservationImage } from "../detect/index.js";
+import { DeploymentClock, deriveTiming, FailureDetector, ReportStore } from "../detect/index.js";
 import { Ingest } from "./ingest.js";
 import { Dispatcher } from "./request-dispatch.js";
 
@@ -32,7 +32,7 @@ async function rig() {
   const [bus, hosts] = [broker.createBus("master"), broker.createBus("hosts")];
   const detector = new FailureDetector(deriveTiming(5_000), env.now());
   detector.onLink(true, env.now());
-  const image = new ObservationImage(1_000);
+  const reports = new ReportStore(1_000);
   const dispatcher = new Dispatcher(bus, env, DEPLOYMENT);
   const state = { news: 0, members: 0, unverified: [] as string[] };
   const ingest = new Ingest({
@@ -45,7 +45,7 @@ async function rig() {
     bus,
     deploymentId: DEPLOYMENT,
     detector,
-    image,
+    reports,
     dispatcher,
     leading: () => ({ term: 3, lineage: 0 }),
     registry: () => EMPTY_REGISTRY,
@@ -73,7 +73,7 @@ async function rig() {
     await world.run(50);
     return answers.pop();
   };
-  return { world, env, detector, image, state, whole, delta, publish, discover };
+  return { world, env, detector, reports, state, whole, delta, publish, discover };
 }
 
 function deltaOf(report: NodeHostInfo, sums: readonly number[] = new ReportSums().toArray()): HostDelta {
@@ -87,15 +87,15 @@ function pulled({ pullAll, pullBuckets }: ReportReply) {
 }
 
 test("a host known only by a delta is asked for a full report, and ignored until it sends one", async () => {
-  const { detector, image, whole, delta } = await rig();
+  const { detector, reports, whole, delta } = await rig();
   assert.deepEqual(pulled(await delta(deltaOf(info("h1", 1)))), PULLED);
   assert.deepEqual(
-    Array.from(image.witnesses(), ({ hostId }) => hostId),
+    Array.from(reports.witnesses(), ({ hostId }) => hostId),
     ["h1"],
     "whom it has obeyed counts",
   );
   assert.equal(detector.view().hosts.has("h1"), false, "else its replicas would look lost");
-  assert.equal(image.report("h1"), undefined);
+  assert.equal(reports.of("h1"), undefined);
   const reply = await whole(info("h1", 2, { logInfoIncluded: true }));
   assert.equal(reply.pullAll, false);
   assert.equal(detector.view().hosts.get("h1")?.fresh, true);
@@ -103,12 +103,12 @@ test("a host known only by a delta is asked for a full report, and ignored until
 });
 
 test("a delta that differs from the image triggers a request for its buckets; an equal one does not", async () => {
-  const { image, state, whole, delta } = await rig();
+  const { reports, state, whole, delta } = await rig();
   await whole(info("h1", 1, { clusterInfo: [replica(1, 1)], logInfoIncluded: true }));
   const sums = new ReportSums();
   sums.add(replica(1, 1));
   const before = state.news;
-  image.takeChanged();
+  reports.takeChanged();
   const steady = await delta(deltaOf(info("h1", 2), sums.toArray()));
   assert.deepEqual(pulled(steady), { pullAll: false, pullBuckets: [] });
   assert.equal(state.news, before);
@@ -117,7 +117,7 @@ test("a delta that differs from the image triggers a request for its buckets; an
   assert.equal(pullBuckets.length, 1, "a row got lost");
   const found = { ...deltaOf(info("h1", 4, { clusterInfo: [replica(2, 1)] }), sums.toArray()), buckets: pullBuckets };
   assert.deepEqual(pulled(await delta(found)), { pullAll: false, pullBuckets: [] });
-  assert.deepEqual([...image.replicasOn("h1")].length, 2);
+  assert.deepEqual([...reports.replicasOn("h1")].length, 2);
   assert.equal(state.news, before + 1);
   const log = { ...deltaOf(info("h1", 5), sums.toArray()), logSum: 9 };
   assert.deepEqual(pulled(await delta(log)), PULLED, "the list of stored replicas got lost");
@@ -151,13 +151,13 @@ test("a host that no reply reached in time is asked for a full report when it as
 });
 
 test("a large report is read in slices; the host's next report is read after it, not before", async () => {
-  const { env, detector, image, delta, publish } = await rig();
+  const { env, detector, reports, delta, publish } = await rig();
   const rows = Array.from({ length: 2_000 }, (_, i) => replica(i + 1, 1));
   const large = { ...info("h1", 1, { clusterInfo: rows, logInfoIncluded: true }), ...START };
   const seen = new Set<number>();
   const watching = { on: true };
   const look = (): void => {
-    seen.add([...image.replicasOn("h1")].length);
+    seen.add([...reports.replicasOn("h1")].length);
     if (watching.on) env.timers.soon(look);
   };
   look();

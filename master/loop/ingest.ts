@@ -29,7 +29,7 @@ import {
   encodeReportReply,
   readNodeHostInfo,
 } from "../../shared/wire/index.js";
-import type { DeploymentClock, FailureDetector, Mismatch, ObservationImage, ReportVerdict } from "../detect/index.js";
+import type { DeploymentClock, FailureDetector, Mismatch, ReportStore, ReportVerdict } from "../detect/index.js";
 import type { Dispatcher } from "./request-dispatch.js";
 
 export interface IngestOptions {
@@ -38,7 +38,7 @@ export interface IngestOptions {
   readonly bus: Bus;
   readonly deploymentId: number;
   readonly detector: FailureDetector;
-  readonly image: ObservationImage;
+  readonly reports: ReportStore;
   readonly dispatcher: Dispatcher;
   /** Fence of this master while it leads an initialised deployment; otherwise undefined. */
   readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
@@ -169,7 +169,7 @@ export class Ingest {
 
   /** Decodes the report in steps, but applies it in one, so that no partial report is visible. */
   *#report(message: BusMessage): Sliced<void> {
-    const { env, detector, image, deploymentId } = this.#options;
+    const { env, detector, reports, deploymentId } = this.#options;
     const info = yield* readNodeHostInfo(message.payload);
     if (info.deploymentId !== deploymentId) return;
     if (message.unverified !== undefined) this.#options.onUnverified(info.hostId, message.unverified);
@@ -178,8 +178,8 @@ export class Ingest {
     if (verdict === "accepted") {
       this.#incomplete.delete(info.hostId);
       this.#options.clock.observe(info.hostId, info, env.now());
-      const isFirst = image.report(info.hostId) === undefined;
-      image.onReport(info);
+      const isFirst = reports.of(info.hostId) === undefined;
+      reports.onReport(info);
       this.#tellNews(info);
       // A new host changes no shard, but waits to be registered.
       if (isFirst) this.#options.onReport();
@@ -193,21 +193,21 @@ export class Ingest {
    */
   // biome-ignore lint/correctness/useYield: one step
   *#delta(message: BusMessage): Sliced<void> {
-    const { env, detector, image, deploymentId } = this.#options;
+    const { env, detector, reports, deploymentId } = this.#options;
     const delta = decodeHostDelta(message.payload);
     const { info } = delta;
     if (info.deploymentId !== deploymentId) return;
     if (message.unverified !== undefined) this.#options.onUnverified(info.hostId, message.unverified);
     this.#pulls.delete(info.hostId);
-    if (!image.takesDelta(info)) {
-      image.onStranger(info);
+    if (!reports.takesDelta(info)) {
+      reports.onStranger(info);
       if (info.featureLevel < FEATURE_LEVEL) this.#olderStrangerMs = env.now();
       this.#incomplete.add(info.hostId);
       this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });
       return;
     }
     const verdict = detector.onReport(info, env.now());
-    const pull = verdict === "accepted" ? image.onDelta(delta) : undefined;
+    const pull = verdict === "accepted" ? reports.onDelta(delta) : undefined;
     if (pull !== undefined) this.#incomplete.add(info.hostId);
     else if (verdict === "accepted") this.#incomplete.delete(info.hostId);
     if (verdict === "accepted") {
@@ -219,9 +219,9 @@ export class Ingest {
 
   /** Repeated reports without changes do not start a cycle, unless requests to the host are open. */
   #tellNews({ hostId, load }: NodeHostInfo): void {
-    const { env, image, dispatcher, onReport } = this.#options;
-    image.history.note(hostId, load, env.now());
-    if (image.hasChanged || dispatcher.requestsFor(hostId).length > 0) onReport();
+    const { env, reports, dispatcher, onReport } = this.#options;
+    reports.history.note(hostId, load, env.now());
+    if (reports.hasChanged || dispatcher.requestsFor(hostId).length > 0) onReport();
   }
 
   /** `verdict` is undefined if the report was not evaluated. */
@@ -250,10 +250,10 @@ export class Ingest {
    * then its replicas count in their quorums.
    */
   #refusalOf(hostId: HostId, verdict: ReportVerdict): ReportReply["refusal"] {
-    const { detector, image, membersOn } = this.#options;
+    const { detector, reports, membersOn } = this.#options;
     const refusal = detector.refusalOf(hostId, verdict);
     if (refusal !== undefined || verdict !== "accepted" || !detector.isRemoved(hostId)) return refusal;
-    const [running] = image.replicasOn(hostId);
+    const [running] = reports.replicasOn(hostId);
     if (running !== undefined || membersOn(hostId) > 0) return undefined;
     return { code: "DL_ERR_HOST_REMOVED", detail: "an operator removed this host permanently" };
   }

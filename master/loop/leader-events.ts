@@ -24,13 +24,13 @@ export class LeaderEvents {
     this.#nextMs = Number.NEGATIVE_INFINITY;
   }
 
-  of({ db, detector, config, leaderOrders, wallClockMs: atMs }: PlanView, { actions }: Plan): Command[] {
+  of({ db, detector, config, requestedLeaders, wallClockMs: atMs }: PlanView, { actions }: Plan): Command[] {
     const planned = new Set<string>();
     for (const action of actions) {
       if (action.kind !== "request" || action.request.action.kind !== "transferLeader") continue;
       const { shardId, hostId, reason } = action;
       // Orders of operators and operations have events of their own.
-      if (leaderOrders?.has(shardId) === true || db.shards.get(shardId)?.operationId !== 0) continue;
+      if (requestedLeaders?.has(shardId) === true || db.shards.get(shardId)?.operationId !== 0) continue;
       const key = `${shardId} ${hostId}`;
       planned.add(key);
       if (!this.#planned.has(key)) this.#pending.set(shardId, reason);

@@ -70,7 +70,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       view: () => detector,
       onCoverage: () => {},
     },
-    image: planned.master().image,
+    reports: planned.master().reports,
     dispatcher: { set: () => {}, refusals: new Map(), clear: () => {} },
     bootstrapGuard: {
       whyNotInitialised: () => "",
@@ -152,14 +152,14 @@ test("a long plan is executed unless the process stalled meanwhile: its view may
 
 test("a new leader of many shards only registers hosts while it waits for their reports", async () => {
   const { world, planned, state, plans, loop } = rig(1, true);
-  const { image } = planned.master();
-  const [report = assert.fail()] = image.reports();
+  const { reports } = planned.master();
+  const [report = assert.fail()] = reports.all();
   const late = { ...report, hostId: "late", clusterInfo: [], logInfo: [], logInfoIncluded: true };
-  image.onStranger(late);
+  reports.onStranger(late);
   state.isLarge = true;
   await world.run(10 * CYCLE_MS);
   assert.deepEqual([plans.length, loop.isReadingReports, [...state.proposed]], [0, true, ["registerHost"]]);
-  image.onReport(late);
+  reports.onReport(late);
   state.isLarge = false;
   await world.run(10 * CYCLE_MS);
   assert.ok(plans.length > 0 && !loop.isReadingReports);

@@ -11,7 +11,8 @@ import type { Slicer } from "../../shared/scheduling/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
-import { type FailureDetector, type ObservationImage, registeredHosts } from "../detect/index.js";
+import { type FailureDetector, type ReportStore, registeredHosts } from "../detect/index.js";
+import type { Store } from "../members/index.js";
 import {
   DirtyShards,
   levelOfHosts,
@@ -30,11 +31,10 @@ import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
 import { EventLog } from "./event-log.js";
 import { LeaderEvents } from "./leader-events.js";
-import { LeaderOrders } from "./leader-orders.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
-import type { Store } from "./members/store.js";
 import { ReportIntake } from "./report-intake.js";
 import type { Dispatcher } from "./request-dispatch.js";
+import { RequestedLeaders } from "./requested-leaders.js";
 
 export interface LoopOptions {
   readonly env: Env;
@@ -44,7 +44,7 @@ export interface LoopOptions {
     FailureDetector,
     "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
   >;
-  readonly image: ObservationImage;
+  readonly reports: ReportStore;
   readonly dispatcher: Pick<Dispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
     BootstrapGuard,
@@ -109,7 +109,7 @@ export class LeaderLoop {
   #spread = new SpreadWatch();
   #spreading: Promise<void> | undefined;
   readonly #intake = new ReportIntake();
-  readonly #leaderOrders: LeaderOrders;
+  readonly #requestedLeaders: RequestedLeaders;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
   #planner: PlannerAnswer | undefined;
   #planMs = 0;
@@ -121,7 +121,7 @@ export class LeaderLoop {
     this.#options = options;
     this.#leadershipProof = new LeadershipProof(options);
     this.#log = new EventLog(options.env.logger);
-    this.#leaderOrders = new LeaderOrders(options.env);
+    this.#requestedLeaders = new RequestedLeaders(options.env);
   }
 
   /** Fence of the leadership under which this master acts; undefined while it may not act. See LeadershipProof. */
@@ -150,8 +150,8 @@ export class LeaderLoop {
   }
 
   /** Transfers the leadership of the shard to this voter soon. */
-  orderLeader(shardId: ShardId, replicaId: ReplicaId): void {
-    this.#leaderOrders.add(shardId, replicaId);
+  requestLeader(shardId: ShardId, replicaId: ReplicaId): void {
+    this.#requestedLeaders.add(shardId, replicaId);
     this.poke();
   }
 
@@ -239,7 +239,7 @@ export class LeaderLoop {
     if (view === undefined) return;
     this.#log.write(view.db, env.now());
     await this.#raiseFeatureLevel(view);
-    if (this.#intake.look(view, this.#options.image.counts, this.#plan !== undefined)) {
+    if (this.#intake.look(view, this.#options.reports.counts, this.#plan !== undefined)) {
       await this.#record(planHosts(view), []);
       this.#options.onCycle();
       return;
@@ -269,7 +269,7 @@ export class LeaderLoop {
 
   /** The planner's current input; undefined while this master does not lead. */
   view(): PlanView | undefined {
-    const { store, detector, image, config, dispatcher, bootstrapGuard, env } = this.#options;
+    const { store, detector, reports, config, dispatcher, bootstrapGuard, env } = this.#options;
     const { fence } = this;
     if (fence === undefined) return undefined;
     const db = store.view();
@@ -278,7 +278,7 @@ export class LeaderLoop {
     return {
       db,
       detector: detected,
-      image,
+      reports,
       config,
       masterLineage: fence.lineage,
       masterTerm: fence.term,
@@ -286,7 +286,7 @@ export class LeaderLoop {
       observeOnly,
       balanceUntilMs: this.#balanceUntilMs,
       refusals: dispatcher.refusals,
-      leaderOrders: this.#leaderOrders.open(image),
+      requestedLeaders: this.#requestedLeaders.open(reports),
       givenUp: this.#givenUp,
       planner: this.#planner,
       crowded: this.#spread.crowded,
@@ -317,7 +317,7 @@ export class LeaderLoop {
     this.#dirtyShards.clear();
     this.#spread = new SpreadWatch();
     this.#intake.clear();
-    this.#leaderOrders.clear();
+    this.#requestedLeaders.clear();
     this.#givenUp.clear();
     this.#planner = undefined;
     this.#eventDetector.clear();
@@ -393,9 +393,9 @@ export class LeaderLoop {
   }
 
   async #makePlan(view: PlanView): Promise<Plan> {
-    const { env, image, slicer } = this.#options;
+    const { env, reports, slicer } = this.#options;
     const startMs = env.now();
-    const look = this.#dirtyShards.look(view, image.takeChanged());
+    const look = this.#dirtyShards.look(view, reports.takeChanged());
     const seed = env.random.int(0x7fffffff);
     const { waiting } = this.#dirtyShards;
     const plan = await slicer.run(planSliced({ ...view, look, waiting }, view.detector.effectiveMs, seed), "urgent");

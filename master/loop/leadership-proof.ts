@@ -7,7 +7,7 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { FailureDetector } from "../detect/index.js";
-import type { Store } from "./members/store.js";
+import type { Store } from "../members/index.js";
 
 export interface Fence {
   readonly term: number;

@@ -14,6 +14,13 @@ import type { Slicer } from "../../shared/scheduling/slicer.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
+import {
+  type BackupOperation,
+  BackupOperations,
+  type BackupOptions,
+  type BackupResult,
+  KeptReplicas,
+} from "../backup/index.js";
 import type { Command, HostRecord } from "../db/index.js";
 import {
   type ClockStep,
@@ -21,32 +28,32 @@ import {
   DeploymentClock,
   type DetectTiming,
   FailureDetector,
-  ObservationImage,
+  ReportStore,
   STEP_WAIT_MS,
   timingProblems,
 } from "../detect/index.js";
+import type { KnownMasters, MasterMember, Move } from "../members/index.js";
+import {
+  EmptyMasters,
+  MasterCertificates,
+  MasterPeers,
+  type MasterState,
+  mastersOf,
+  raiseFeatureLevel,
+  SpareMasters,
+  Store,
+  VersionLog,
+} from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { ApiHandOvers, type TransferLeaders, transferOverApi } from "./api-hand-overs.js";
-import type { BackupOptions, BackupResult } from "./backup/backup.js";
-import { type BackupOperation, BackupOperations } from "./backup/backup-operations.js";
-import { KeptReplicas } from "./backup/kept-replicas.js";
+import { ApiTransfers, type TransferLeaders, transferOverApi } from "./api-transfers.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
-import { DeafLeader } from "./deaf-leader.js";
-import { SelfWatch } from "./hearing-watch.js";
+import { CutOffMaster } from "./cut-off-master.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
-import type { Move } from "./members/confirm-move.js";
-import { EmptyMasters } from "./members/empty-masters.js";
-import { raiseFeatureLevel, VersionLog } from "./members/feature-level.js";
-import type { KnownMasters, MasterMember } from "./members/identify.js";
-import { MasterCertificates } from "./members/master-certificates.js";
-import { type MasterState, mastersOf } from "./members/master-members.js";
-import { MasterPeers } from "./members/master-peers.js";
-import { SpareMasters } from "./members/spare-masters.js";
-import { Store } from "./members/store.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
 import { hostStates, Scrubber, type StateSource } from "./scrub.js";
+import { SelfWatch } from "./self-watch.js";
 import { type AskHost, askOverApi, SilentHosts } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
@@ -121,7 +128,7 @@ export class Master {
   /** Shared with the replica of shard 0, whose election timeout bounds the slices. */
   readonly slicer: Slicer;
   readonly detector: FailureDetector;
-  readonly image: ObservationImage;
+  readonly reports: ReportStore;
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
   readonly backups: BackupOperations;
@@ -134,7 +141,7 @@ export class Master {
   readonly clock: DeploymentClock;
   readonly #kept: KeptReplicas;
   readonly #watch: SelfWatch;
-  readonly #handOvers: ApiHandOvers;
+  readonly #apiTransfers: ApiTransfers;
   readonly #ingest: Ingest;
   readonly #versionLog: VersionLog;
   readonly #startedMs: number;
@@ -186,15 +193,15 @@ export class Master {
     this.#startedMs = env.now();
     this.#versionLog = new VersionLog(env.logger);
     this.detector = new FailureDetector(timing, env.now());
-    this.image = new ObservationImage(timing.reportIntervalMs, (shardId) => store.shard(shardId));
+    this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new Dispatcher(bus, env, deploymentId);
-    const { detector, image, slicer } = this;
+    const { detector, reports, slicer } = this;
     const config = { ...derivePlanConfig(timing), ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
-    const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs, move: options.move });
-    const parts = { env, slicer, store, detector, image, dispatcher, bootstrapGuard };
+    const bootstrapGuard = new BootstrapGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
+    const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
     this.spares = new SpareMasters({
       env,
       store,
@@ -220,7 +227,7 @@ export class Master {
     const ask = options.askHost ?? askOverApi(access);
     const poke = (): void => this.loop.poke();
     this.silentHosts = new SilentHosts({ env, detector, ask, onChange: poke });
-    this.#handOvers = new ApiHandOvers(env, options.transferLeaders ?? transferOverApi(access));
+    this.#apiTransfers = new ApiTransfers(env, options.transferLeaders ?? transferOverApi(access));
     const { dataDir, raftAddress } = options;
     this.#kept = new KeptReplicas({ env, store, access, view, dataDir, raftAddress, files: createRealFiles() });
     const commit = (command: Command): Promise<number> =>
@@ -281,7 +288,7 @@ export class Master {
   #registrySource(): RegistrySource {
     return {
       db: this.store.view(),
-      current: new CurrentReports({ detector: this.detector.view(), image: this.image }),
+      current: new CurrentReports({ detector: this.detector.view(), reports: this.reports }),
     };
   }
 
@@ -317,7 +324,7 @@ export class Master {
     this.#ingest.start();
     this.loop.start();
     const { env, timing } = this.options;
-    const deafLeader = new DeafLeader({ env, store: this.store, detector: this.detector, timing });
+    const deafLeader = new CutOffMaster({ env, store: this.store, detector: this.detector, timing });
     this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
       deafLeader.poll();
       this.#lookForFault();
@@ -350,7 +357,7 @@ export class Master {
     const view = this.loop.view();
     this.#versionLog.write(view);
     this.silentHosts.look(view);
-    this.#handOvers.send(view, this.loop.lastPlan);
+    this.#apiTransfers.send(view, this.loop.lastPlan);
   }
 
   #publishNews(): void {

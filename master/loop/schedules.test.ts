@@ -34,7 +34,7 @@ class World {
       fence: leads ? 1 : undefined,
       view: () => ({
         db: { ...this.state.view(), shards: new Map([[1, { shardId: 1 }]]) },
-        image: { replicasOf: () => [{ hostId: "h", info: { isLeader: this.isShardLed } }] },
+        reports: { replicasOf: () => [{ hostId: "h", info: { isLeader: this.isShardLed } }] },
         detector: { hosts: new Map([["h", { fresh: true }]]) },
         masterLineage: this.lineage,
       }),

@@ -12,7 +12,7 @@ import { detailOf, errorText, isOpError, OpError } from "../../shared/errors.js"
 import type { HostAnswer } from "../../shared/types/host-answer.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
-import type { FailureDetector, Inquiry } from "../detect/index.js";
+import type { ApiProbe, FailureDetector } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /** Asks `host`, through `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal` aborts. */
@@ -20,7 +20,7 @@ export type AskHost = (host: HostRecord, via: HostRecord | undefined, signal: Ab
 
 export interface SilentHostsOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
-  readonly detector: Pick<FailureDetector, "expectInquiries" | "onInquiry">;
+  readonly detector: Pick<FailureDetector, "expectApiProbes" | "onApiProbe">;
   readonly ask: AskHost;
   /** Called when a host begins or ceases to answer. */
   readonly onChange: () => void;
@@ -53,7 +53,7 @@ export class SilentHosts {
 
   constructor(options: SilentHostsOptions) {
     this.#options = options;
-    options.detector.expectInquiries();
+    options.detector.expectApiProbes();
   }
 
   /** Asks the silent hosts with members whose turn it is. Must be called in each cycle of a leader. */
@@ -109,11 +109,11 @@ export class SilentHosts {
       const abort = new AbortController();
       this.#waiting.delete(hostId);
       this.#open.set(hostId, { ...question, abort });
-      void this.#ask(question, abort.signal).then((inquiry) => {
+      void this.#ask(question, abort.signal).then((apiProbe) => {
         // Ends the ways that have not answered yet.
         abort.abort();
         this.#open.delete(hostId);
-        if (!this.#isClosed) this.#note(hostId, inquiry);
+        if (!this.#isClosed) this.#note(hostId, apiProbe);
         question.ended.end();
         this.#advance();
       });
@@ -121,8 +121,8 @@ export class SilentHosts {
   }
 
   /** Never rejects. */
-  async #ask({ host, view }: Question, signal: AbortSignal): Promise<Inquiry> {
-    const through = async (via: HostRecord | undefined): Promise<Inquiry> => {
+  async #ask({ host, view }: Question, signal: AbortSignal): Promise<ApiProbe> {
+    const through = async (via: HostRecord | undefined): Promise<ApiProbe> => {
       const { hostId, deploymentId, dataSetId, replicas } = await this.#options.ask(host, via, signal);
       if (hostId !== host.hostId || deploymentId !== view.db.deploymentId) {
         throw new OpError("DL_ERR_UNREACHABLE", `another host has its address ${host.apiAddress}`);
@@ -138,11 +138,11 @@ export class SilentHosts {
     }
   }
 
-  #note(hostId: HostId, inquiry: Inquiry): void {
+  #note(hostId: HostId, apiProbe: ApiProbe): void {
     const { env, detector, onChange } = this.#options;
-    const hasAnswered = inquiry.kind === "answered";
+    const hasAnswered = apiProbe.kind === "answered";
     const before = this.#last.get(hostId)?.hasAnswered;
-    if (!detector.onInquiry(hostId, inquiry)) return;
+    if (!detector.onApiProbe(hostId, apiProbe)) return;
     this.#last.set(hostId, { atMs: env.now(), hasAnswered });
     if (hasAnswered === before) return;
     if (hasAnswered)
@@ -162,7 +162,7 @@ function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number
   const machineOf = ({ labels, hostId }: HostRecord): string => labels["machine"] ?? hostId;
   const runs = ({ hostId }: HostRecord): boolean => {
     const host = detector.hosts.get(hostId);
-    return host?.fresh === true || host?.inquiry?.kind === "answered";
+    return host?.fresh === true || host?.apiProbe?.kind === "answered";
   };
   const all = [...db.hosts.values()].filter((host) => host.hostId !== target.hostId && !host.removed);
   const from = round % Math.max(1, all.length);

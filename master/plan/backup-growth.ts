@@ -14,9 +14,9 @@ const BACKUP_BYTES_PER_SECOND = 25_000_000;
 const CHANGE_BYTES = 8 * 1_024;
 
 /** By host. */
-export function* backupGrowth({ db, image }: PlanView): Sliced<Map<HostId, number>> {
+export function* backupGrowth({ db, reports }: PlanView): Sliced<Map<HostId, number>> {
   const growth = new Map<HostId, number>();
-  const loadOf = (shardId: number): ShardLoad | undefined => image.lastLeaderOf(shardId)?.info.load;
+  const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {
     if (storageOf(spec.app) !== "disk") continue;
     // All shards of a keyspace are pinned at once, and saved in turn. So on average one waits for half of the others.

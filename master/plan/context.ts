@@ -9,14 +9,14 @@ import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targ
 import { CurrentReports, type HostView } from "../detect/index.js";
 import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
-import { standsStill } from "./member-condition.js";
+import { makesNoProgress } from "./member-condition.js";
 import { PassMemory } from "./memory.js";
+import { HostCapacity } from "./placement/capacity.js";
 import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
-import { Room } from "./placement/room.js";
-import { Copies } from "./repair/copies.js";
-import { copyWeight, LARGE_BYTES } from "./repair/copy-weight.js";
+import { ReplicaAdditions } from "./repair/replica-additions.js";
+import { LARGE_BYTES, transferWeight } from "./repair/transfer-weight.js";
 import type { PlanView } from "./types.js";
-import type { HeldBack, Hold, Restraint, Shedding } from "./waits.js";
+import type { EvacuationReason, HeldBack, Hold, Restraint } from "./waits.js";
 
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
 const BUSY_WAIT_MS_MIN = 60_000;
@@ -24,14 +24,14 @@ const BUSY_WAIT_MS_MIN = 60_000;
 export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
-  readonly room: Room;
+  readonly capacity: HostCapacity;
   /** Time of the effective clock. */
   readonly nowMs: number;
   readonly seed: number;
   readonly memory: PassMemory;
   /** Number of replicas that this pass assigns to each host, in addition to the committed ones. */
   readonly #planned = new Map<HostId, number>();
-  /** Total weight (copy-weight.ts) of the open operations that add a replica to each host. */
+  /** Total weight (transfer-weight.ts) of the open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
   /** The sum of their ids, which changes whenever one of them begins or ends. */
   readonly #incomingIds = new Map<HostId, number>();
@@ -50,7 +50,7 @@ export class PlanContext {
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
-  #copies: Copies | undefined;
+  #additions: ReplicaAdditions | undefined;
   #retired: RetiredCounts | undefined;
   #leastTolerance: number | undefined;
   #restraints: readonly Restraint[] | undefined;
@@ -63,13 +63,13 @@ export class PlanContext {
   constructor(view: PlanView, nowMs: number, seed: number) {
     this.view = view;
     this.current = new CurrentReports(view);
-    this.room = new Room(view.image);
+    this.capacity = new HostCapacity(view.reports);
     this.nowMs = nowMs;
     this.seed = seed;
     this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
     // The time of a standstill runs even while no repair waits for the host.
-    for (const hostId of this.#incoming.keys()) this.finishesNoCopies(hostId);
+    for (const hostId of this.#incoming.keys()) this.areSnapshotTransfersStalled(hostId);
     this.slow = slowHosts(this);
   }
 
@@ -78,13 +78,13 @@ export class PlanContext {
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     if (this.#isParked(operation)) return;
     const joins = targetOf(operation, "join");
-    if (joins !== undefined) bump(this.#incoming, joins.hostId, copyWeight(this.view, operation.shardId));
+    if (joins !== undefined) bump(this.#incoming, joins.hostId, transferWeight(this.view, operation.shardId));
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.noteRepair(operation.shardId);
       // The next copy may begin while the members of this shard are still being changed.
       const isCopying = operation.step <= operation.steps.findIndex(({ kind }) => kind === "catchUp");
-      if (joins !== undefined && isCopying) this.noteCopy(operation, joins.hostId);
+      if (joins !== undefined && isCopying) this.countSnapshotTransfer(operation, joins.hostId);
       return;
     }
     const leaves = targetOf(operation, "remove");
@@ -98,7 +98,7 @@ export class PlanContext {
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
     const [shard, leader] = [db.shards.get(shardId), this.current.leaderOf(shardId)];
-    const isLed = leader !== undefined && !standsStill(leader.info);
+    const isLed = leader !== undefined && !makesNoProgress(leader.info);
     const isCopy = steps[step]?.kind === "catchUp" || steps[step]?.kind === "join";
     if (steps[step]?.kind === "goOnAlone" || (isCopy && isLed && shard && !this.holdOf(shard))) return false;
     return this.memory.shard(shardId).hasLasted("parked", config.timing.downMs, `${operationId}.${step}`);
@@ -115,13 +115,13 @@ export class PlanContext {
   }
 
   /** A replica on the host has been stalled, slow or behind for so long that it must leave. */
-  noteSick(hostId: HostId): void {
+  markUnhealthyReplica(hostId: HostId): void {
     const { failCoolMaxMs } = this.view.config.timing;
     this.memory.startCooldown(["sick", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
   }
 
-  /** True for `failCoolMaxMs` after `noteSick`, or until the host's process restarts. */
-  isSick(hostId: HostId): boolean {
+  /** True for `failCoolMaxMs` after `markUnhealthyReplica`, or until the host's process restarts. */
+  hadUnhealthyReplica(hostId: HostId): boolean {
     return this.memory.isCooling(["sick", hostId, this.host(hostId)?.incarnation?.counter]);
   }
 
@@ -133,12 +133,12 @@ export class PlanContext {
     const host = this.host(hostId);
     if (host?.state === "Failing" || (host?.isUnsteady === true && this.view.detector.failingAlike === undefined))
       return true;
-    return this.isSick(hostId) || this.copies.badTargets.has(hostId);
+    return this.hadUnhealthyReplica(hostId) || this.additions.badTargets.has(hostId);
   }
 
-  get copies(): Copies {
-    this.#copies ??= new Copies(this.view, this.current);
-    return this.#copies;
+  get additions(): ReplicaAdditions {
+    this.#additions ??= new ReplicaAdditions(this.view, this.current);
+    return this.#additions;
   }
 
   /** All registered hosts, in table order. */
@@ -164,7 +164,7 @@ export class PlanContext {
   steadyDataSet(hostId: HostId): DataSetId | undefined {
     if (this.#steady.has(hostId)) return this.#steady.get(hostId);
     const record = this.view.db.hosts.get(hostId);
-    const stays = record !== undefined && this.whySheds(hostId) === undefined && this.current.has(hostId);
+    const stays = record !== undefined && this.evacuationReason(hostId) === undefined && this.current.has(hostId);
     const dataSetId = stays ? record.dataSetId : undefined;
     this.#steady.set(hostId, dataSetId);
     return dataSetId;
@@ -191,7 +191,7 @@ export class PlanContext {
   }
 
   /** Why this host should not lead although it may be alive: it is taken out of use, or keeps failing. */
-  whySheds(hostId: HostId): Shedding | undefined {
+  evacuationReason(hostId: HostId): EvacuationReason | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
     if (record.removed) return "removed";
@@ -206,7 +206,7 @@ export class PlanContext {
    * successor of a leader, but still gets its own share back after an orderly restart.
    */
   isCold(hostId: HostId): boolean {
-    return (this.view.image.report(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
+    return (this.view.reports.of(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
   }
 
   /** True while the host reports that it gets more calls than it can serve. */
@@ -217,14 +217,14 @@ export class PlanContext {
   /** The current loads of the hosts whose disk or heap is full. */
   get fullHosts(): ReadonlyMap<HostId, HostLoad> {
     if (this.#fullHosts === undefined) {
-      const full = [...this.view.image.reports()].filter(({ load }) => load.diskFull || load.heapFull);
+      const full = [...this.view.reports.all()].filter(({ load }) => load.diskFull || load.heapFull);
       this.#fullHosts = new Map(full.filter(({ hostId }) => this.current.has(hostId)).map((r) => [r.hostId, r.load]));
     }
     return this.#fullHosts;
   }
 
   /** True while the disk of the host is full. Its replicas do not take over a leadership then. */
-  isFull(hostId: HostId): boolean {
+  isDiskFull(hostId: HostId): boolean {
     return this.fullHosts.get(hostId)?.diskFull === true;
   }
 
@@ -245,8 +245,8 @@ export class PlanContext {
   }
 
   /** Number of shards that the host leads, without retired ones, and with those that this pass transfers to it. */
-  leaders(hostId: HostId): number {
-    const reported = this.view.image.report(hostId)?.load.leaders ?? 0;
+  leaderCount(hostId: HostId): number {
+    const reported = this.view.reports.of(hostId)?.load.leaders ?? 0;
     return reported - (this.#retiredCounts.leaders.get(hostId) ?? 0) + (this.#leadersGiven.get(hostId) ?? 0);
   }
 
@@ -282,7 +282,7 @@ export class PlanContext {
   }
 
   /** Number of replicas that the host has or is assigned. */
-  load(hostId: HostId): number {
+  replicaCount(hostId: HostId): number {
     return (this.view.db.placedCounts.get(hostId) ?? 0) + (this.#planned.get(hostId) ?? 0);
   }
 
@@ -291,7 +291,7 @@ export class PlanContext {
   }
 
   /** True if no copy to the host has begun or ended for so long that a repair stops waiting for the host. */
-  finishesNoCopies(hostId: HostId): boolean {
+  areSnapshotTransfersStalled(hostId: HostId): boolean {
     const timeoutMs = Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs);
     return this.memory.host(hostId).hasLasted("sameCopies", timeoutMs, this.#incomingIds.get(hostId));
   }
@@ -302,20 +302,20 @@ export class PlanContext {
 
   /** True if the shard has at least `LARGE_BYTES`; false if no leader has reported a size. */
   isLarge(shardId: ShardId): boolean {
-    return (this.view.image.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
+    return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }
 
   /** Counts a repair that adds a replica to the host, if it copies a large shard. */
-  noteCopy({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
+  countSnapshotTransfer({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }
 
   /** Counts the copies that an open or planned operation makes. During a split each member holds its shard twice. */
   noteSteps({ shardId, kind, steps }: Pick<Operation, "shardId" | "kind" | "steps">): void {
     this.#changing.add(shardId);
-    const members = kind === "split" ? this.view.image.replicasOf(shardId) : [];
+    const members = kind === "split" ? this.view.reports.replicasOf(shardId) : [];
     const added = steps.find((step) => step.kind === "addNonVoting")?.targets ?? [];
-    for (const { hostId } of [...members, ...added]) this.room.noteCopy(hostId, shardId);
+    for (const { hostId } of [...members, ...added]) this.capacity.countSnapshotTransfer(hostId, shardId);
   }
 
   /** True if the shard has an operation, or gets one in this pass. */
@@ -329,12 +329,12 @@ export class PlanContext {
 
   noteRepair(shardId: ShardId): void {
     this.repairsOpen += 1;
-    this.repairsWeight += copyWeight(this.view, shardId);
+    this.repairsWeight += transferWeight(this.view, shardId);
   }
 
   noteIncoming(hostId: HostId, shardId: ShardId): void {
     this.notePlaced(hostId);
-    bump(this.#incoming, hostId, copyWeight(this.view, shardId));
+    bump(this.#incoming, hostId, transferWeight(this.view, shardId));
   }
 
   /** Reserves a request to the host. Returns false if the limit is reached. */
@@ -347,13 +347,13 @@ export class PlanContext {
   }
 
   /** Number of replicas that the host will have when all open moves are done. */
-  balanceOf(hostId: HostId): number {
-    return this.load(hostId) - (this.#outgoing.get(hostId) ?? 0);
+  replicaCountAfterMoves(hostId: HostId): number {
+    return this.replicaCount(hostId) - (this.#outgoing.get(hostId) ?? 0);
   }
 
-  /** Like `balanceOf`, without the replicas of retired shards. */
+  /** Like `replicaCountAfterMoves`, without the replicas of retired shards. */
   weightOf(hostId: HostId): number {
-    return this.balanceOf(hostId) - (this.#retiredCounts.replicas.get(hostId) ?? 0);
+    return this.replicaCountAfterMoves(hostId) - (this.#retiredCounts.replicas.get(hostId) ?? 0);
   }
 
   /** True if another move between these hosts is within the limits. */
@@ -372,7 +372,7 @@ export class PlanContext {
   }
 
   #noteMove(from: HostId, to: HostId, shardId: ShardId): void {
-    const weight = copyWeight(this.view, shardId);
+    const weight = transferWeight(this.view, shardId);
     this.#moves += weight;
     bump(this.#outgoing, from);
     bump(this.#moving, from, weight);

@@ -7,7 +7,7 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { commit } from "./repair/host-requests.js";
-import { successorsOf } from "./successors.js";
+import { findReplacementHosts } from "./replacement-hosts.js";
 import type { PlannedAction } from "./types.js";
 
 const AT_ONCE = 256;
@@ -28,7 +28,7 @@ export class TombstoneCollector {
     if (!tombstone || !ctx.mayPlan) return;
     this.#hosts ??= absentHosts(ctx);
     const { gone, lost, isAnyAwaited } = this.#hosts;
-    if (isAnyAwaited || ctx.view.image.replicasOf(shardId).some(({ hostId }) => !gone.has(hostId))) return;
+    if (isAnyAwaited || ctx.view.reports.replicasOf(shardId).some(({ hostId }) => !gone.has(hostId))) return;
     if ([...membersOfShard(shard)].some(([, hostId]) => lost.has(hostId))) return;
     if (ctx.memory.shard(shardId).hasLasted("withoutData", ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
   }
@@ -50,12 +50,12 @@ interface AbsentHosts {
 }
 
 function absentHosts({ view, current }: PlanContext): AbsentHosts {
-  const gone = new Set(successorsOf(view).keys());
+  const gone = new Set(findReplacementHosts(view).keys());
   const lost = new Set<HostId>();
   let isAnyAwaited = false;
   for (const { hostId, removed } of view.db.hosts.values()) {
     if (removed) gone.add(hostId);
-    if (gone.has(hostId) || (current.has(hostId) && view.image.dataOn(hostId, 0) !== undefined)) continue;
+    if (gone.has(hostId) || (current.has(hostId) && view.reports.dataOn(hostId, 0) !== undefined)) continue;
     if (view.detector.hosts.get(hostId)?.longSilent === true) lost.add(hostId);
     else isAnyAwaited = true;
   }

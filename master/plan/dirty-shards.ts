@@ -81,11 +81,11 @@ export class DirtyShards {
   }
 
   #lookAtHosts(view: PlanView): void {
-    const { db, detector, image } = view;
+    const { db, detector, reports } = view;
     const current = new CurrentReports(view);
     for (const [hostId, seen] of detector.hosts) {
       const { state, dataSetId } = seen;
-      const { diskFull, heapFull } = image.report(hostId)?.load ?? {};
+      const { diskFull, heapFull } = reports.of(hostId)?.load ?? {};
       const now: HostSight = {
         record: db.hosts.get(hostId),
         state,
@@ -102,7 +102,7 @@ export class DirtyShards {
       this.#all ||= isMany(this.#open.size, db);
       if (this.#all) continue;
       // Includes shards of which the host only has data, as it may have to be removed.
-      for (const shardId of image.shardsOn(hostId)) this.#open.add(shardId);
+      for (const shardId of reports.shardsOn(hostId)) this.#open.add(shardId);
     }
   }
 }

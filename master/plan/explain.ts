@@ -3,8 +3,8 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { retirementOf } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { PlanContext } from "./context.js";
-import { Copies } from "./repair/copies.js";
 import { unreachedHosts } from "./repair/lagging.js";
+import { ReplicaAdditions } from "./repair/replica-additions.js";
 import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 import { waitsText } from "./wait-text.js";
@@ -21,7 +21,7 @@ export function explainUnreached(view: PlanView): ReadonlyMap<HostId, readonly H
 
 /** Hosts that are avoided because a copy to them has failed, with the reason. */
 export function explainBadTargets(view: PlanView): ReadonlyMap<HostId, string> {
-  return new Copies(view, new CurrentReports(view)).badTargets;
+  return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }
 
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {

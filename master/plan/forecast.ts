@@ -7,17 +7,10 @@ import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
-import { readersOf } from "./placement/non-votings.js";
+import { matchNonVoterSlots } from "./placement/non-voter-slots.js";
 import { crowdingOf, placeReplica, type Unplaced, whyUnfit } from "./placement/placement.js";
 import { DISK } from "./placement/resources.js";
-import {
-  type Held,
-  hostsHolding,
-  type MemberFacts,
-  type ShardFacts,
-  shardFacts,
-  stayingHosts,
-} from "./shard-status.js";
+import { type Held, hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "./shard-facts.js";
 import type { PlanView, Reason } from "./types.js";
 import { waitsText } from "./wait-text.js";
 
@@ -108,11 +101,11 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   let worse = false;
   let isPlaced = true;
   for (const { role, hostId, replicaId } of moving) {
-    const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, isPatient: true };
+    const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
     // Room that may be missing only delays a drain. It is refused for what an order of this move would be.
     const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
-    if ("place" in ordered && ctx.room.isAbove(ordered.place.hostId, DISK, "relief"))
+    if ("place" in ordered && ctx.capacity.isAbove(ordered.place.hostId, DISK, "relief"))
       found.short.add(ordered.place.hostId);
     if (!("place" in placement)) {
       isPlaced = false;
@@ -125,9 +118,9 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
     taken.add(to);
     if (role !== "nonVoting") staying.push(to);
     ctx.notePlaced(to);
-    if (role !== "witness") ctx.room.assume(to, shardId);
+    if (role !== "witness") ctx.capacity.assume(to, shardId);
     const { replicas = 0, bytes = 0 } = found.arrivals.get(to) ?? {};
-    const sizeBytes = role === "witness" ? 0 : (ctx.view.image.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0);
+    const sizeBytes = role === "witness" ? 0 : (ctx.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0);
     found.arrivals.set(to, { replicas: replicas + 1, bytes: bytes + sizeBytes });
   }
   if (worse) found.crowded.push(shardId);
@@ -151,17 +144,17 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
   const taken = hostsHolding(ctx, facts);
   const staying = facts.members.map((m) => m.hostId);
   const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
-  const readers = readersOf(ctx, { ...shard, spec }, confirmed);
+  const nonVoterSlots = matchNonVoterSlots(ctx, { ...shard, spec }, confirmed);
   const counts = [
     ["voter", facts.voters.length, spec.voters],
     ["witness", facts.witnesses.length, spec.witnesses],
-    ["nonVoting", facts.nonVotings.length, readers.wanted],
+    ["nonVoting", facts.nonVotings.length, nonVoterSlots.wanted],
   ] as const;
   for (const [role, has, wanted] of counts) {
-    const leaving = role === "nonVoting" ? readers.surplus.length : Math.max(0, has - wanted);
+    const leaving = role === "nonVoting" ? nonVoterSlots.surplus.length : Math.max(0, has - wanted);
     if (leaving > 0) lines.push(`${leaving} of ${has} members of role ${role} leave`);
     for (let n = has - leaving; n < wanted; n++) {
-      const slot = role === "nonVoting" ? readers.missing.at(n - wanted) : undefined;
+      const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
       if (!("place" in placement)) {
         // A group may be defined before hosts with its labels join.
@@ -171,7 +164,7 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
       }
       const { hostId } = placement.place;
       lines.push(`one more of role ${role}, for example on ${hostId}`);
-      if (role !== "witness") lines.push(...ctx.room.warnings(hostId, shardId));
+      if (role !== "witness") lines.push(...ctx.capacity.warnings(hostId, shardId));
       taken.add(hostId);
       staying.push(hostId);
     }
@@ -210,7 +203,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
       const to = placement.place.hostId;
       findings.lines.push(
         `voter ${replicaId} moves from ${hostId}, for example to ${to}`,
-        ...ctx.room.warnings(to, request.shardId),
+        ...ctx.capacity.warnings(to, request.shardId),
       );
       taken.add(to);
       staying.splice(staying.indexOf(hostId), 1, to);

@@ -70,7 +70,7 @@ test("a shard stays large while it elects a leader", () => {
   for (const [replicaId, hostId] of shard.membership.voters) {
     if (replicaId !== shard.leader) world.kill(Number(hostId.slice(1)));
   }
-  assert.ok(world.runUntil(() => world.view().image.leaderOf(1, () => true) === undefined, LONG_MS));
+  assert.ok(world.runUntil(() => world.view().reports.leaderOf(1, () => true) === undefined, LONG_MS));
   assert.equal(new PlanContext(world.view(), world.nowMs, 0).isLarge(1), true);
 });
 

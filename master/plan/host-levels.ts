@@ -16,7 +16,7 @@ import {
 import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
-export type LevelView = Pick<PlanView, "db" | "detector" | "image">;
+export type LevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
 /** The levels below HOSTS_LEVEL_MIN concern only masters. */
 const ANY_HOST = HOSTS_LEVEL_MIN - 1;
@@ -36,14 +36,14 @@ export function levelOfHosts(view: LevelView): number {
 }
 
 /** True if the host runs a version below the level in force, or outside the upgrade window. Its peers refuse it. */
-export function isTooOld({ db, image }: LevelView, hostId: HostId): boolean {
-  return (image.report(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
+export function isTooOld({ db, reports }: LevelView, hostId: HostId): boolean {
+  return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
 }
 
 /** Says that the host is too old or holds the level back, and what to do; empty if neither is so. */
 export function levelNote(view: LevelView, hostId: HostId): string {
-  const { db, image } = view;
-  const report = image.report(hostId);
+  const { db, reports } = view;
+  const report = reports.of(hostId);
   if (isTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
     if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${outsideWindow(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
@@ -75,18 +75,18 @@ function holdsLevelBack(view: LevelView, hostId: HostId): boolean {
   return view.db.featureLevel < FEATURE_LEVEL && (allowedBy(view, hostId) ?? FEATURE_LEVEL) < FEATURE_LEVEL;
 }
 
-function* knownHosts({ db, image }: LevelView): Generator<HostId> {
+function* knownHosts({ db, reports }: LevelView): Generator<HostId> {
   for (const { hostId } of db.hosts.values()) yield hostId;
-  for (const { hostId } of image.reports()) if (!db.hosts.has(hostId)) yield hostId;
+  for (const { hostId } of reports.all()) if (!db.hosts.has(hostId)) yield hostId;
 }
 
 /** The highest level that this host allows; undefined if it does not count. */
-function allowedBy({ db, detector, image }: LevelView, hostId: HostId): number | undefined {
+function allowedBy({ db, detector, reports }: LevelView, hostId: HostId): number | undefined {
   const seen = detector.hosts.get(hostId);
   const record = db.hosts.get(hostId);
   const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;
   const isRunning = seen?.fresh === true && seen.state !== "Stopping";
-  const level = image.report(hostId)?.featureLevel ?? 0;
+  const level = reports.of(hostId)?.featureLevel ?? 0;
   const reported = level < PEER_LEVEL_MIN ? ANY_HOST : level;
   if (record?.removed === true) return hasMembers && isRunning ? reported : undefined;
   if (isRunning) return reported;

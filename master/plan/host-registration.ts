@@ -10,10 +10,10 @@ import { commit } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 
 export function registrations(ctx: PlanContext): PlannedAction[] {
-  const { db, image, wallClockMs } = ctx.view;
+  const { db, reports, wallClockMs } = ctx.view;
   if (db.deploymentId === 0) return [];
   const actions: PlannedAction[] = [...maintenanceEnds(ctx), ...returns(ctx)];
-  for (const report of image.reports()) {
+  for (const report of reports.all()) {
     const record = db.hosts.get(report.hostId);
     if (ctx.host(report.hostId)?.fresh !== true || record?.removed === true) continue;
     if (report.deploymentId !== db.deploymentId) continue;

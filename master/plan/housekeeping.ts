@@ -38,7 +38,7 @@ export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
     }
     const text = `restarting replica ${replicaId} on ${hostId}, its data is there`;
     const request = { ctx, shard, hostId, replicaId, text, key: "restart" };
-    const action = repeated(request, { kind: "restart", replicaId });
+    const action = buildRetriedRequest(request, { kind: "restart", replicaId });
     if (action !== undefined) actions.push(action);
     doing.push(text);
   }
@@ -47,15 +47,15 @@ export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
 
 function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaId, hostId: HostId): boolean {
   if (ctx.host(hostId)?.state === "Stopping") return false;
-  const { image, db } = ctx.view;
+  const { reports, db } = ctx.view;
   if (ctx.isQuarantined(shard.shardId, replicaId)) return false;
   // A replica must never start under its old id on another data set.
   const startedOn = shard.dataSets.get(replicaId);
   const dataSetId = ctx.current.of(hostId)?.dataSetId;
   if (dataSetId === undefined || dataSetId !== db.hosts.get(hostId)?.dataSetId) return false;
   if (startedOn !== undefined && startedOn !== dataSetId) return false;
-  if (image.replicaOn(hostId, shard.shardId, replicaId) !== undefined) return false;
-  return image.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
+  if (reports.replicaOn(hostId, shard.shardId, replicaId) !== undefined) return false;
+  return reports.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
 }
 
 export interface HousekeepingRequest {
@@ -71,11 +71,11 @@ export interface HousekeepingRequest {
  * No operation counts these attempts, so the request id contains the number of the attempt: a new one every `retryMs` ×
  * 8, and at each start of the host.
  */
-export function repeated(
+export function buildRetriedRequest(
   { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,
   action: HostAction,
 ): PlannedAction | undefined {
-  const incarnation = ctx.view.image.report(hostId)?.incarnation.counter ?? 0;
+  const incarnation = ctx.view.reports.of(hostId)?.incarnation.counter ?? 0;
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
@@ -108,7 +108,10 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
     }
     const kind = over ? "removeData" : "stop";
     const text = over ? `removing ${name}, not a member` : `stopping ${name}, not a member`;
-    const action = repeated({ ctx, shard, hostId, replicaId, text, key: `zombie-${kind}` }, { kind, replicaId });
+    const action = buildRetriedRequest(
+      { ctx, shard, hostId, replicaId, text, key: `zombie-${kind}` },
+      { kind, replicaId },
+    );
     if (action !== undefined) actions.push(action);
     doing.push(text);
   }

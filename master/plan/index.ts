@@ -4,7 +4,10 @@ import { PlanContext } from "./context.js";
 import { placeShard } from "./placement/placement.js";
 import type { PlanView } from "./types.js";
 
+export { type AcceptedLeader, requestLeader } from "./admin/leader-move.js";
+export { type AcceptedMove, type MoveRequest, requestMove } from "./admin/replica-move.js";
 export { type Thrash, thrashOf } from "./balance/balance-thrash.js";
+export { type CapacityNotes, capacityNotes, hostWarnings } from "./capacity-notes.js";
 export { DirtyShards } from "./dirty-shards.js";
 export { explainBadTargets, explainShard, explainSlowHosts, explainUnreached } from "./explain.js";
 export {
@@ -15,13 +18,11 @@ export {
   placeChange,
 } from "./forecast.js";
 export { NO_MEMORY, type PlanMemory } from "./memory.js";
-export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
-export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
-export { roomWarning } from "./placement/resources.js";
+export { capacityWarning } from "./placement/resources.js";
 export { SpreadWatch } from "./placement/spread.js";
 export { plan, planHosts, planSliced } from "./plan.js";
-export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";
+export { planRestore, type RestoreSpec, SOURCE } from "./repair/restore.js";
 export { judge, type StateAnswer, type Verdict } from "./repair/state-verdict.js";
 export {
   holdsMore,
@@ -32,11 +33,10 @@ export {
   shardLoss,
   silentMemberHosts,
 } from "./repair/survivors.js";
-export { hostWarnings, type RoomNotes, roomNotes } from "./room-notes.js";
+export { findReplacementHosts } from "./replacement-hosts.js";
 export { countOversized, firstShardCount, largeShards } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
 export { unknownParentOf } from "./split/unknown-split.js";
-export { successorsOf } from "./successors.js";
 export {
   derivePlanConfig,
   type NotDone,

@@ -1,4 +1,4 @@
-/** The condition of one member of a shard. shard-status.ts derives it. */
+/** The condition of one member of a shard. shard-facts.ts derives it. */
 import type { ApplyTrouble } from "../../shared/types/control.js";
 
 export type MemberCondition =
@@ -28,6 +28,6 @@ export type MemberCondition =
   | "diverged";
 
 /** True if the member applies or serves nothing at the moment. A slow one does, and a damaged one that serves on. */
-export function standsStill({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
+export function makesNoProgress({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
   return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
 }

@@ -71,7 +71,7 @@ function runWith(
 }
 
 /** The replica that the open operation of shard 1 adds, once its host has it. */
-function newcomer(world: World): { readonly host: number; readonly replica: WorldReplica } | undefined {
+function newMember(world: World): { readonly host: number; readonly replica: WorldReplica } | undefined {
   const operation = world.state.operations.get(world.state.shards.get(1)?.operationId ?? 0);
   const place = operation && targetOf(operation, "join");
   const replica = place && world.hosts.get(place.hostId)?.replica(1, place.replicaId);
@@ -82,7 +82,7 @@ function newcomer(world: World): { readonly host: number; readonly replica: Worl
 function firstTarget(world: World, send: (replica: WorldReplica, host: number) => void) {
   let first: number | undefined;
   const fault = (): void => {
-    const found = newcomer(world);
+    const found = newMember(world);
     first ??= found?.host;
     if (found !== undefined && found.host === first) send(found.replica, found.host);
   };
@@ -122,7 +122,7 @@ test("a failing host gives up its leaderships, and keeps its replicas while no o
   world.run(1_000);
   assert.equal(world.transfers.at(-1)?.from, "h1");
   assert.ok(
-    world.runUntil(() => world.lastPlan?.ailingShards === 0, TIMING.steadyMs + D),
+    world.runUntil(() => world.lastPlan?.unhealthyShards === 0, TIMING.steadyMs + D),
     "it is not held for long",
   );
 });
@@ -216,7 +216,7 @@ test("crashes that follow a replica to its new host spread no further", () => {
   const hit = new Set([first]);
   const faults = [loop(world, first, crash, { illMs: 250 })];
   faults.push(() => {
-    const host = newcomer(world)?.host;
+    const host = newMember(world)?.host;
     if (host === undefined || hit.has(host)) return;
     hit.add(host);
     faults.push(loop(world, host, crash, { illMs: 250 }));
@@ -309,9 +309,9 @@ test("a long copy keeps its target while it is fast, through new leaders, and wh
   for (let leaders = 0; leaders < 2; leaders++) {
     runWith(world, [sending.fault], (4 - leaders) * D);
     shard.term += 1;
-    (newcomer(world) ?? assert.fail()).replica.copiedBytes = 0;
+    (newMember(world) ?? assert.fail()).replica.copiedBytes = 0;
   }
-  const { replica } = newcomer(world) ?? assert.fail();
+  const { replica } = newMember(world) ?? assert.fail();
   delete replica.copiedBytes;
   replica.restoring = true;
   world.run(5 * D);
@@ -347,7 +347,7 @@ test("a voter that runs on a sound host, but is not heard by its leader, stays u
   const { leader } = shard;
   const check = (): void => {
     assert.ok(votersOf(world).length >= 3, `${votersOf(world)}`);
-    if (newcomer(world) !== undefined) assert.notEqual(shard.leader, leader, "another leader sends the copy");
+    if (newMember(world) !== undefined) assert.notEqual(shard.leader, leader, "another leader sends the copy");
   };
   runWith(world, [check], 5 * D);
   assert.equal(holds(world, numberOf(hostId)), false);
@@ -373,7 +373,7 @@ test("a host that answers without NATS loses a member that its leader misses, bu
   for (const replica of world.replicasOn(world.host(host))) replica.running = false;
   world.run(2 * D);
   const { dataSetId } = world.host(host);
-  const answer = () => world.master().detector.onInquiry(hostId, { kind: "answered", dataSetId, replicas: new Map() });
+  const answer = () => world.master().detector.onApiProbe(hostId, { kind: "answered", dataSetId, replicas: new Map() });
   const isLeaving = (): boolean => opened(world).some(({ reason }) => reason.includes("does not catch up"));
   runWith(world, [answer], D / 2);
   assert.equal(isLeaving(), false);
@@ -400,7 +400,7 @@ test("when the copies to two hosts have failed, another leader sends the next on
   const [, lost = ""] = [...shard.membership.voters].find(([replicaId]) => replicaId !== sender) ?? [];
   world.kill(numberOf(lost));
   const thinLeader = (): void => {
-    const found = newcomer(world);
+    const found = newMember(world);
     if (found !== undefined && shard.leader === sender) standing(found.replica);
   };
   assert.ok(runWith(world, [thinLeader], 12 * D, () => world.whole && !holds(world, numberOf(lost))) <= 12 * D);
@@ -445,7 +445,7 @@ test("a shard whose new hosts die before they have caught up gets no third one",
   const world = ready(8, 1);
   world.kill(votersOf(world)[0] ?? 0);
   const killTarget = (): void => {
-    const host = newcomer(world)?.host;
+    const host = newMember(world)?.host;
     if (host !== undefined && world.host(host).up) world.kill(host);
   };
   runWith(world, [killTarget], 10 * D);

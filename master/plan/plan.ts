@@ -14,6 +14,8 @@
 import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
+import { transferRequestedLeaders } from "./admin/leader-move.js";
+import { followPlanner } from "./admin/planner-moves.js";
 import { balance } from "./balance/balance.js";
 import { returnLeaders } from "./balance/leader-return.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
@@ -22,8 +24,6 @@ import { PlanContext } from "./context.js";
 import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { NO_MEMORY } from "./memory.js";
-import { orderedLeaders } from "./orders/leader-move.js";
-import { followPlanner } from "./orders/planner-moves.js";
 import { type Backlog, backlogWaits } from "./repair/backlog.js";
 import { commit } from "./repair/host-requests.js";
 import { listQueue, openQueued, repairsMaxOf } from "./repair/repair-queue.js";
@@ -50,7 +50,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   const living = db.shards.size - db.tombstones;
   if (!detector.connected) {
     const notDone = detector.reasons.map(ofPlanner);
-    const counts = { healthyShards: 0, ailingShards: 0, unavailableShards: 0 };
+    const counts = { healthyShards: 0, unhealthyShards: 0, unavailableShards: 0 };
     const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: NO_MEMORY };
     return { ...nothing, notDone, coverage: { led: 0, shards: living } };
   }
@@ -75,7 +75,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
       notDone.push(...more.waits.map(ofPlanner));
     }
   }
-  const ordered = orderedLeaders(ctx);
+  const ordered = transferRequestedLeaders(ctx);
   notDone.push(...ordered.notDone);
   const leaving = ctx.mayPlan ? yield* leaveSlowHosts(ctx) : [];
   yield;
@@ -120,7 +120,7 @@ function* summarize(ctx: PlanContext, checks: ShardChecks, notDone: NotDone[]): 
   }
   const living = db.shards.size - db.tombstones;
   const { open, waiting } = checks.finish();
-  const counts = { healthyShards: living - checks.ailing, ailingShards: checks.ailing, unavailableShards };
+  const counts = { healthyShards: living - checks.unhealthy, unhealthyShards: checks.unhealthy, unavailableShards };
   const coverage = { led: living - checks.leaderless, shards: living };
   return { notDone, shards, ...counts, open, waiting, coverage, memory: ctx.memory.finish() };
 }
@@ -167,7 +167,7 @@ function isWatching(action: PlannedAction): boolean {
 }
 
 function replicaIds(view: PlanView): PlannedAction[] {
-  const highest = view.image.highestReplicaId;
+  const highest = view.reports.highestReplicaId;
   if (highest < view.db.nextReplicaId || !isReplicaId(highest)) return [];
   return [commit(0, { kind: "observeReplicaIds", highest }, `replica id ${highest} was reported`)];
 }

@@ -5,7 +5,7 @@ import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
 import { guardStep, type MembershipStep } from "./repair/quorum-guard.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "./shard-status.js";
+import { type MemberFacts, type ShardFacts, shardFacts } from "./shard-facts.js";
 import { waitsText } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
@@ -50,12 +50,19 @@ function guardFacts(voters: number, live: number, learnerLive: boolean): ShardFa
   const learner = member(100, "nonVoting", learnerLive);
   const world = World.ready(3, [{}]);
   const shard = world.state.shards.get(1);
-  const leader = world.master().image.leaderOf(1, () => true);
+  const leader = world.master().reports.leaderOf(1, () => true);
   assert.ok(shard?.confirmed !== undefined && leader !== undefined);
   const quorum = Math.floor(voters / 2) + 1;
   const lists = { members: [...list, learner], voters: list, nonVotings: [learner], witnesses: [] };
-  const readers = { wanted: 0, missing: [], surplus: [100] };
-  const rest = { readers, operation: undefined, toConfirm: undefined, inconsistent: "", quorum, margin: live - quorum };
+  const nonVoterSlots = { wanted: 0, missing: [], surplus: [100] };
+  const rest = {
+    nonVoterSlots,
+    operation: undefined,
+    toConfirm: undefined,
+    inconsistent: "",
+    quorum,
+    margin: live - quorum,
+  };
   const { verdict } = shardFacts(new PlanContext(world.view(), 0, 0), shard, shard.confirmed);
   return { shard, membership: shard.confirmed, leader, verdict, ...lists, ...rest };
 }
@@ -109,7 +116,7 @@ test("Down counts for a shard only if its own leader misses the member (second w
 test("M1: a leader's report is as old as its arrival: members that fell silent since do not count", () => {
   const view = quietWorld(3).view();
   const shard = view.db.shards.get(1);
-  const leader = view.image.leaderOf(1, () => true);
+  const leader = view.reports.leaderOf(1, () => true);
   const host = view.detector.hosts.get(leader?.hostId ?? "");
   assert.ok(shard?.confirmed !== undefined && host !== undefined);
   for (const [ageMs, live] of [
@@ -203,7 +210,7 @@ test("a replica that an open operation is about to add is no zombie", () => {
   const infos = world.reportOf(world.host(members[1] ?? 0)).clusterInfo.filter((c) => c.shardId === 1);
   const early = infos.map((c) => ({ ...c, replicaId: target?.replicaId ?? 0, isLeader: false, configChangeIndex: 0 }));
   const report = { ...world.reportOf(world.host(spare[0] ?? 0)), clusterInfo: early };
-  world.master().image.onReport(report);
+  world.master().reports.onReport(report);
   const requests = planned(world.view()).filter((a) => a.kind === "request");
   assert.ok(
     !requests.some(

@@ -13,7 +13,7 @@ import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
-import { isQuiet } from "./settled.js";
+import { matchesSpec } from "./matches-spec.js";
 import { passShard, type ShardPass } from "./shard-rules.js";
 import type { PlanView, QueuePlace, ShardStatus, WaitingShard } from "./types.js";
 import type { Wait } from "./waits.js";
@@ -32,7 +32,7 @@ export class ShardChecks {
   readonly statuses = new Map<ShardId, ShardStatus>();
   readonly waiting = new Map<ShardId, WaitingShard>();
   /** The numbers of existing shards that are not healthy, and of those without a known leader. */
-  ailing = 0;
+  unhealthy = 0;
   leaderless = 0;
   readonly #ctx: PlanContext;
   readonly #unsettled: ShardId[] = [];
@@ -65,7 +65,7 @@ export class ShardChecks {
 
   /** Checks a shard that `checkAll` has skipped. */
   checkSkipped(shardId: ShardId): ShardPass | undefined {
-    if (this.statuses.get(shardId)?.health !== "healthy") this.ailing -= 1;
+    if (this.statuses.get(shardId)?.health !== "healthy") this.unhealthy -= 1;
     for (const byShard of [this.#skipped, this.waiting, this.statuses]) byShard.delete(shardId);
     const shard = this.#ctx.view.db.shards.get(shardId);
     return shard && this.#check(shard);
@@ -92,16 +92,16 @@ export class ShardChecks {
     this.#skipped.add(shardId);
     this.waiting.set(shardId, last);
     this.statuses.set(shardId, last.status);
-    if (last.status.health !== "healthy") this.ailing += 1;
+    if (last.status.health !== "healthy") this.unhealthy += 1;
   }
 
   #check(shard: ShardRecord): ShardPass | undefined {
     const ctx = this.#ctx;
     const { shardId, tombstone } = shard;
-    if (isQuiet(ctx, shard)) return undefined;
+    if (matchesSpec(ctx, shard)) return undefined;
     this.tombstones.see(shard);
     const pass = passShard(ctx, shard);
-    if (!tombstone && pass.status.health !== "healthy") this.ailing += 1;
+    if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
     // A shard that never had a leader does not mean that reports are missing.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
     if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;

@@ -10,17 +10,17 @@ import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
 import { filterText, fits, labelOf } from "./placement/placement-rules.js";
-import { handOverOfDeaf } from "./repair/deaf-leaders.js";
+import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
 import { lagText, noteUnreached } from "./repair/lagging.js";
 import { nothing, type Outcome, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
 import { quarantineStops } from "./repair/quarantine.js";
-import { decide, leftOver } from "./repair/repair.js";
+import { decide, removeLeftoverNonVoter } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
-import { graceWaits, isLeaderStill, troubleLines } from "./repair/stalled.js";
-import { type ShardFacts, shardFacts } from "./shard-status.js";
+import { graceWaits, isLeaderStalled, troubleLines } from "./repair/stalled.js";
+import { type ShardFacts, shardFacts } from "./shard-facts.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { hasLeader, type ShardVerdict } from "./verdict.js";
@@ -94,7 +94,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
   if (refusal !== "") waits.push(finding("refusal", `it refuses writes: ${refusal}`));
   if (lag !== "") waits.push(finding("lag", lag));
-  waits.push(...notLive(facts), ...unkept(ctx, facts));
+  waits.push(...notLive(facts), ...findViolatedRules(ctx, facts));
   if (facts !== undefined) noteUnreached(ctx, facts);
   const health = healthOf(isRecordingMove(facts) ? shardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
@@ -107,7 +107,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
     troubles: stalls,
     refusal,
     lag,
-    handOver: facts && handOverOfDeaf(ctx, facts),
+    apiTransfer: facts && transferFromCutOffLeader(ctx, facts),
   };
   return {
     shard,
@@ -131,7 +131,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;
   if ((mayRestart && mode !== "warming") || confirmed === undefined) return false;
-  for (const [, hostId] of membersOf(confirmed)) if (view.image.report(hostId) === undefined) return true;
+  for (const [, hostId] of membersOf(confirmed)) if (view.reports.of(hostId) === undefined) return true;
   return false;
 }
 
@@ -150,7 +150,7 @@ function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, 
 }
 
 function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeeping): ShardPass {
-  const left = ctx.view.image.replicasOf(shard.shardId).length > 0;
+  const left = ctx.view.reports.replicasOf(shard.shardId).length > 0;
   const health: ShardHealth = left ? "deleting" : "deleted";
   const doing = clearing.doing.join("; ");
   const status = {
@@ -189,12 +189,12 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts === undefined && isRestoring(shard)) return idle({ kind: "awaitsRestore" });
   if (facts === undefined) return idle({ kind: "noLeader", at: "creation" });
   if (facts.inconsistent !== "") return idle({ kind: "inconsistent", evidence: facts.inconsistent });
-  if (isLeaderStill(facts)) return idle({ kind: "leaderStill" });
+  if (isLeaderStalled(facts)) return idle({ kind: "leaderStill" });
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
   if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
   const decision = decide(ctx, facts);
   if (hold !== undefined) {
-    const clearing = leftOver(facts);
+    const clearing = removeLeftoverNonVoter(facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
     const wanted =
       "wantedOperation" in decision ? [finding("wanted", decision.wantedOperation.reason)] : decision.waiting;
@@ -227,7 +227,7 @@ function leaderWait({ quorum, awaitedHostId }: ShardVerdict): Wait {
 
 /** An inconsistent shard is available if it has a leader. */
 function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
-  return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStill(facts);
+  return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStalled(facts);
 }
 
 function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
@@ -238,7 +238,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   if (facts.members.some((m) => m.trouble !== undefined)) return "degraded";
   const { spec } = facts.shard;
   const witnessed = facts.witnesses.length >= spec.witnesses;
-  const { wanted, missing } = facts.readers;
+  const { wanted, missing } = facts.nonVoterSlots;
   const read = facts.nonVotings.length === wanted && missing.length === 0;
   const exact = facts.voters.length === spec.voters && read && witnessed;
   // A move changes where replicas are, not how many are live.
@@ -252,7 +252,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
  * Placement rules that are not kept at the moment. If the planner can do nothing about them, the status is the only
  * place that shows it.
  */
-function unkept(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
+function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   if (facts === undefined || facts.shard.spec.placement.length === 0) return NO_WAITS;
   const { voters, vary, leader } = ctx.rules(facts.shard.spec);
   const texts: string[] = [];

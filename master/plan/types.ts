@@ -5,7 +5,7 @@ import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { ShardPlacement } from "../../shared/types/placement.js";
 import type { Command, MasterView } from "../db/index.js";
-import type { DetectorView, DetectTiming, ObservationView } from "../detect/index.js";
+import type { DetectorView, DetectTiming, ReportView } from "../detect/index.js";
 import type { PlanMemory } from "./memory.js";
 import type { ResourceName } from "./placement/resources.js";
 import type { ReliefObstacle, Wait } from "./waits.js";
@@ -86,7 +86,7 @@ export interface PlannerAnswer {
 export interface PlanView {
   readonly db: MasterView;
   readonly detector: DetectorView;
-  readonly image: ObservationView;
+  readonly reports: ReportView;
   readonly config: PlanConfig;
   /** Fence of this master: lineage of shard 0, and the Raft term of its leadership. */
   readonly masterLineage: number;
@@ -106,7 +106,7 @@ export interface PlanView {
   /** Negative results by request id. They only explain a status; no result ever proves that a step is done. */
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** Replicas to which operators ordered the leadership of their shards. Default: none. */
-  readonly leaderOrders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
+  readonly requestedLeaders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
   /**
    * For each shard, the hosts whose replicas an operator gives up in its recovery although they run. Only the master that
    * took the order knows them: its successor cancels such a recovery. Default: none.
@@ -153,7 +153,7 @@ export type ShardHealth =
   | "deleted";
 
 /** The leader on this host is asked, on its API port, to transfer the leadership to this replica. */
-export interface HandOver {
+export interface ApiTransfer {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
 }
@@ -176,8 +176,8 @@ export interface ShardStatus {
   readonly refusal?: string;
   /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waits`, too. */
   readonly lag?: string;
-  /** See repair/deaf-leaders.ts. */
-  readonly handOver?: HandOver | undefined;
+  /** See repair/cut-off-leaders.ts. */
+  readonly apiTransfer?: ApiTransfer | undefined;
   /** It needs another replica, and the hosts that may take one lack these. */
   readonly lacks?: readonly ResourceName[];
 }
@@ -215,8 +215,8 @@ export interface Plan {
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
-  /** `ailingShards`: shards that are not healthy. `unavailableShards`: those of them without a leader or a quorum. */
-  readonly ailingShards: number;
+  /** `unhealthyShards`: shards that are not healthy. `unavailableShards`: those of them without a leader or a quorum. */
+  readonly unhealthyShards: number;
   readonly unavailableShards: number;
   /**
    * Shards that were checked and must be checked again in the next pass. All others stay as they are until one of their

@@ -73,11 +73,11 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
 function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
     const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
-    return ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
+    return ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
   };
   const refusalOn = (hostId: HostId): WriteRefusal | undefined => {
     const row = ctx.current.has(hostId) || hostId === leaderHostId ? rowOn(hostId) : undefined;
-    const isOld = row !== undefined && NO_REFUSALS.test(ctx.view.image.report(hostId)?.version ?? "");
+    const isOld = row !== undefined && NO_REFUSALS.test(ctx.view.reports.of(hostId)?.version ?? "");
     return isOld ? guessedRefusal(ctx, row, hostId, members) : row?.refusal;
   };
   if (rowOn(leaderHostId)?.split?.phase === "retired") return "";
@@ -117,11 +117,11 @@ export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
 /** The member as its silent host has described it, if the host has the member's data and runs it. */
 export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
   const { replicaId, hostId } = member;
-  const inquiry = ctx.host(hostId)?.inquiry;
-  if (inquiry?.kind !== "answered") return undefined;
+  const apiProbe = ctx.host(hostId)?.apiProbe;
+  if (apiProbe?.kind !== "answered") return undefined;
   const dataSetId = shard.dataSets.get(replicaId) ?? ctx.view.db.hosts.get(hostId)?.dataSetId;
-  const replica = inquiry.replicas.get(shard.shardId);
-  return inquiry.dataSetId === dataSetId && replica?.replicaId === replicaId ? replica : undefined;
+  const replica = apiProbe.replicas.get(shard.shardId);
+  return apiProbe.dataSetId === dataSetId && replica?.replicaId === replicaId ? replica : undefined;
 }
 
 /**
@@ -129,7 +129,7 @@ export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Pl
  * up after an election timeout, so this also shows a host that cannot be asked.
  */
 export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Placed): boolean {
-  if (ctx.host(hostId)?.inquiry === undefined) return false;
+  if (ctx.host(hostId)?.apiProbe === undefined) return false;
   return ctx.current
     .replicasOf(shardId)
     .some(({ info }) => info?.leaderId === replicaId && info.role === "voter" && info.fault === "");
@@ -167,7 +167,7 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
  */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
-  const claim = ctx.view.image.leaderOf(shardId, mayRun);
+  const claim = ctx.view.reports.leaderOf(shardId, mayRun);
   if (claim === undefined || ctx.current.has(claim.hostId)) return undefined;
   const { replicaId, term } = claim.info;
   const isGivenUp = ctx.current.replicasOf(shardId).some(({ info }) => {
@@ -180,7 +180,7 @@ function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
 /** A master that begins to lead also asks the hosts that have long been silent. They do not count. */
 function isAsked(ctx: PlanContext, hostId: HostId): boolean {
   const host = ctx.host(hostId);
-  return host?.inquiry?.kind === "pending" && host.ageMs <= ctx.view.config.timing.downMs;
+  return host?.apiProbe?.kind === "pending" && host.ageMs <= ctx.view.config.timing.downMs;
 }
 
 /** True if the member runs or can be restarted: it can vote again without an operator. */
@@ -198,7 +198,7 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     // A leader that is cut off misses its members, which may have elected another one.
     if (member.condition === "down") return answeredReplica(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
-    if (ctx.host(member.hostId)?.inquiry?.kind === "pending") return true;
+    if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;
     if (answeredReplica(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;

@@ -6,7 +6,7 @@ import { durationText, spanText } from "../../shared/text/duration.js";
 import { copyLeftMs, copyText } from "../../shared/text/size-text.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { tooSmallText } from "./placement/room.js";
+import { tooSmallText } from "./placement/capacity.js";
 import { PAUSE_MS_MAX, secondsText } from "./split/pause.js";
 import type {
   BalanceObstacle,

@@ -171,13 +171,13 @@ export type MoveObstacle =
   | Case<"failed", { reason: string }>;
 
 /** Why a host is taken out of use. */
-export type Shedding = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
+export type EvacuationReason = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
 
 /** Why an operator or the planner module cannot make a member the leader. */
 export type LeadObstacle =
   | Case<"notLive", { condition: MemberCondition; match: number }>
   | Case<"trouble" | "slow", { evidence: string }>
-  | Case<"host", { state: Shedding | HostState }>
+  | Case<"host", { state: EvacuationReason | HostState }>
   | Case<"rule", { filters: string }>
   | Case<"diskFull" | "noVoter" | "chosenLately" | "justLeft" | "transferLimit">;
 

@@ -3,7 +3,11 @@ import { test } from "node:test";
 import { networkNotes } from "./network-notes.js";
 
 function hostOf(hostId: string, ms: number) {
-  return { hostId, fresh: true, lines: new Map([["far", { roundTripMicros: 1_000 * ms, reports: 0, shortest: 0 }]]) };
+  return {
+    hostId,
+    fresh: true,
+    roundTrips: new Map([["far", { roundTripMicros: 1_000 * ms, reports: 0, shortest: 0 }]]),
+  };
 }
 
 test("status names the longest round trip that is too long for rttMs, until its advice is followed", () => {

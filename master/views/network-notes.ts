@@ -9,10 +9,10 @@ const TICKS_MAX = 2.1;
 const ROUNDING_MS = 50;
 
 /** Hosts do not report their `rttMs`, so the master's own stands for theirs. */
-export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "lines">>, rttMs = 50): string[] {
+export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "roundTrips">>, rttMs = 50): string[] {
   let longest = { ms: 0, from: "", to: "" };
-  for (const { hostId: from, fresh, lines = [] } of hosts) {
-    for (const [to, { roundTripMicros }] of lines) {
+  for (const { hostId: from, fresh, roundTrips = [] } of hosts) {
+    for (const [to, { roundTripMicros }] of roundTrips) {
       const ms = Math.round(roundTripMicros / 1_000);
       if (fresh && ms > longest.ms) longest = { ms, from, to };
     }

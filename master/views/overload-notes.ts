@@ -9,7 +9,7 @@ const NAMED_MAX = 5;
 /** One line per host, the one with most rejections first. The last report of a silent host is ignored. */
 export function overloadNotes(view: PlanView): string[] {
   const current = new CurrentReports(view);
-  const lines = [...view.image.reports()]
+  const lines = [...view.reports.all()]
     .flatMap(({ hostId, load: { overload } }) => (overload && current.has(hostId) ? [{ hostId, ...overload }] : []))
     .sort((a, b) => b.rejectedPerSecond - a.rejectedPerSecond)
     .map((overload) => `host ${overload.hostId}: ${describeOverload(view, overload)}`);

@@ -1,6 +1,6 @@
 /** GetPlan: the planned actions, and those that are not planned, with their reasons. */
 import { type PlannedAction, type PlanView, plan, waitsText } from "../plan/index.js";
-import type { Leading } from "./leading.js";
+import type { LeaderState } from "./leader-state.js";
 
 const ITEMS_MAX = 10_000;
 
@@ -9,7 +9,7 @@ export interface PlanRequest {
   readonly shardId: number;
 }
 
-export function planShown({ view, plan: newest }: Leading, { dryRun, shardId }: PlanRequest) {
+export function planShown({ view, plan: newest }: LeaderState, { dryRun, shardId }: PlanRequest) {
   const shown = dryRun ? plan(resumed(view), view.detector.effectiveMs, 0) : newest;
   const wanted = (item: { readonly shardId: number }): boolean => shardId === 0 || item.shardId === shardId;
   return {

@@ -8,7 +8,7 @@ import { spanText } from "../../shared/text/duration.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { type PlanView, successorsOf } from "../plan/index.js";
+import { findReplacementHosts, type PlanView } from "../plan/index.js";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -29,12 +29,12 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
     expiry: member.replicaId === replicaId ? own : certificates.of(member.replicaId),
     warnings: member.replicaId === replicaId ? certificates.warnings : certificates.warningsOf(member.replicaId),
   }));
-  const successors = view && successorsOf(view);
+  const successors = view && findReplacementHosts(view);
   const hosts = [...master.store.view().hosts.values()].filter((one) => !one.removed && !successors?.has(one.hostId));
   const holders = hosts.map(({ hostId }) => ({
     holder: `host ${hostId}`,
-    expiry: view?.image.report(hostId)?.certificate,
-    warnings: view?.image.report(hostId)?.accessWarnings,
+    expiry: view?.reports.of(hostId)?.certificate,
+    warnings: view?.reports.of(hostId)?.accessWarnings,
   }));
   const all = [...masters, ...holders];
   return { backup, accessNotes: accessNotes(all), ...(own && { certificates: certificateStatus(all, nowMs) }) };

@@ -63,7 +63,9 @@ describe("a list of 11,000 shards", () => {
   });
 
   it("adds the reads of followers to the load", () => {
-    const followers = big.view.image.replicasOf(1_016).flatMap(({ info }) => (info?.isLeader === false ? [info] : []));
+    const followers = big.view.reports
+      .replicasOf(1_016)
+      .flatMap(({ info }) => (info?.isLeader === false ? [info] : []));
     const loadOf = () => shardList(big, { ...ANY, name: "name-1016" }).shards[0]?.load;
     const led = loadOf();
     const load = { writesPerSecond: 0, readsPerSecond: 50, bytesPerSecond: 0, sizeBytes: 0 };

@@ -17,7 +17,7 @@ import {
   type ShardStatus,
   waitsText,
 } from "../plan/index.js";
-import type { Leading } from "./leading.js";
+import type { LeaderState } from "./leader-state.js";
 
 /** The states in proto/shards.proto. */
 export type ShardState = "healthy" | "creating" | "degraded" | "unavailable" | "tombstoned";
@@ -52,7 +52,7 @@ const IDS_PER_PAGE = 10_000;
 /**
  * One page of shards, sorted by id. `nextShardId`: value of `afterShardId` for the next page; 0 = this is the last one.
  */
-export function shardList({ view, plan }: Leading, filter: ShardFilter) {
+export function shardList({ view, plan }: LeaderState, filter: ShardFilter) {
   const { db } = view;
   const { afterShardId, name } = filter;
   const named = name === "" ? undefined : db.names.get(name);
@@ -141,7 +141,7 @@ export function stallLines({ shards }: Plan): string[] {
 }
 
 /** What the states of shards do not say: which refuse writes, are not spread, are large, or have a copy that does not end. */
-export function shardFindings({ view, plan: { shards } }: Leading) {
+export function shardFindings({ view, plan: { shards } }: LeaderState) {
   const { crowded = new Map() } = view;
   const refusing = shards
     .filter(({ refusal }) => refusal)
@@ -207,7 +207,7 @@ function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): St
 }
 
 /** State of a shard of a keyspace. The shard may not be created yet (id 0), or its record may be gone. */
-export function stateOfShard({ view, plan }: Leading, shardId: ShardId): StateText {
+export function stateOfShard({ view, plan }: LeaderState, shardId: ShardId): StateText {
   const shard = view.db.shards.get(shardId);
   if (shard !== undefined) return stateOf(view, shard, plannedOf(plan, shardId));
   return shardId === 0 ? { state: "creating", reason: "not created yet" } : { state: "tombstoned", reason: "" };
@@ -233,12 +233,12 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, ref
   const claim = current.leaderOf(shardId);
   const load = loadOf(view, shardId);
   const replicas = placesOf(shard).map(({ replicaId, hostId, role }) => {
-    const info = view.image.replicaOn(hostId, shardId, replicaId);
+    const info = view.reports.replicaOn(hostId, shardId, replicaId);
     const running = info !== undefined && info.fault === "" && current.has(hostId);
     const isLeader = claim?.hostId === hostId && claim.info.replicaId === replicaId;
     const trouble = info?.trouble === undefined ? "" : troubleText(info.trouble);
     const fault = running ? trouble : faultOf(view, hostId, info?.fault);
-    const version = view.image.report(hostId)?.version ?? "";
+    const version = view.reports.of(hostId)?.version ?? "";
     const copy = claim?.info.progress.find((member) => member.replicaId === replicaId)?.copy;
     const applied = info?.applied ?? 0;
     const replica = { replicaId, hostId, role: ROLES[role], isLeader, applied, running, fault, version };

@@ -9,20 +9,20 @@ import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import { CurrentReports, type Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
+  type CapacityNotes,
+  capacityWarning,
   explainBadTargets,
   explainSlowHosts,
   explainUnreached,
+  findReplacementHosts,
   levelLines,
   levelNote,
   type Plan,
   type PlanView,
-  type RoomNotes,
-  roomWarning,
-  successorsOf,
   waitsText,
 } from "../plan/index.js";
 import { hostFaults } from "./host-notes.js";
-import type { Leading } from "./leading.js";
+import type { LeaderState } from "./leader-state.js";
 import { networkNotes, unreachedNotes } from "./network-notes.js";
 import { describeOverload, overloadNotes } from "./overload-notes.js";
 import { protectionOf } from "./protection.js";
@@ -39,10 +39,10 @@ const MODES: Readonly<Record<Mode, string>> = {
 };
 
 interface StatusContext {
-  readonly leading: Leading | undefined;
+  readonly leading: LeaderState | undefined;
   /** Undefined if another master leads. */
   readonly counts: ShardCounts | undefined;
-  readonly room?: RoomNotes | undefined;
+  readonly room?: CapacityNotes | undefined;
   /** Why the leader could not be asked. */
   readonly why: string;
 }
@@ -113,7 +113,10 @@ function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, fin
 }
 
 /** The mode of the masters in one word, with the reason if it is not "running". */
-export function modeOf(leading: Leading | undefined, why: string): { readonly mode: string; readonly reason: string } {
+export function modeOf(
+  leading: LeaderState | undefined,
+  why: string,
+): { readonly mode: string; readonly reason: string } {
   if (leading === undefined) return { mode: MODES.standby, reason: why };
   const { detector, db, observeOnly } = leading.view;
   const { paused, reason } = db.scheduler;
@@ -144,7 +147,7 @@ export function hostList(view: PlanView) {
 /** Converts hosts for a reply. Prefers their records in `view`, because the given ones may be older. */
 export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
-  const successors = successorsOf(view);
+  const successors = findReplacementHosts(view);
   const badTargets = explainBadTargets(view);
   const noteOf = ({ hostId }: HostRecord): string => {
     const [why, successor] = [slow.get(hostId), successors.get(hostId)];
@@ -174,7 +177,7 @@ function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLo
 function hostOf(view: PlanView, record: HostRecord, note: string) {
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = record;
   const seen = view.detector.hosts.get(hostId);
-  const { load: reported, version, featureLevel, uptimeMs = 0 } = view.image.report(hostId) ?? NOT_HEARD;
+  const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
   const members = view.db.placedCounts.get(hostId) ?? 0;
   const isCurrent = new CurrentReports(view).has(hostId);
   const load = reported === undefined || isCurrent ? reported : silentLoad(reported, members);
@@ -183,8 +186,8 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
     seen?.reason ?? "no report since this master began listening",
     note,
     load?.overload === undefined ? "" : `overloaded: ${describeOverload(view, load.overload)}`,
-    roomWarning("disk", load),
-    isCurrent ? roomWarning("heap", load) : "",
+    capacityWarning("disk", load),
+    isCurrent ? capacityWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     record.admitted || record.removed ? "" : "not admitted",

@@ -57,7 +57,7 @@ const ASK_AFTER_FAILURES = 4;
 
 /**
  * A host moves to another NATS server when it has heard no master for this many report intervals. Masters wait several
- * times as long (master/loop/hearing-watch.ts), so that the hosts find them first.
+ * times as long (master/loop/self-watch.ts), so that the hosts find them first.
  */
 const MOVE_AFTER_INTERVALS = 1.5;
 const MOVE_AFTER_MS_MIN = 1_000;

@@ -8,7 +8,7 @@ import type { Browser, Page } from "playwright-core";
 import { startHttpServer } from "../../deploy/server/http-server.js";
 import { look } from "../../master/api/dashboard/dashboard-queries.js";
 import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
-import type { ObservationImage } from "../../master/detect/index.js";
+import type { ReportStore } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { Slicer } from "../../shared/scheduling/slicer.js";
@@ -24,9 +24,9 @@ const LIMIT = { timeout: HANG_MS };
 describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   const env = createRealEnv();
   const small = bigDeployment({ hosts: 9, shards: 30, silent: 1, zones: 3 });
-  const { history } = small.view.image as ObservationImage;
+  const { history } = small.view.reports as ReportStore;
   for (let step = 0; step < 120; step++) {
-    for (const { hostId, load } of small.view.image.reports()) {
+    for (const { hostId, load } of small.view.reports.all()) {
       const isAway = hostId === hostIdOf(3) && step > 50 && step < 60;
       if (!isAway) history.note(hostId, { ...load, writesPerSecond: step, writeMicros: 2_500 }, step * 30_000);
     }

@@ -3,7 +3,7 @@
  * of the dashboard and of command output.
  */
 import { applyCommand, MasterState, type ReplicaPlace } from "../../master/db/index.js";
-import { deriveTiming, FailureDetector, ObservationImage, registeredHosts } from "../../master/detect/index.js";
+import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../master/detect/index.js";
 import { derivePlanConfig, NO_MEMORY, type Plan, type PlanView, plan } from "../../master/plan/index.js";
 import type { ClusterInfo, NodeHostInfo, ShardLoad } from "../../shared/types/control.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -43,8 +43,8 @@ export function bigDeployment(options: BigOptions): { readonly view: PlanView; r
   }
   const reports = shardsOf(state, options);
   const detector = new FailureDetector(timing, 0);
-  const image = new ObservationImage(timing.reportIntervalMs);
-  for (const report of reports) image.onReport(report);
+  const store = new ReportStore(timing.reportIntervalMs);
+  for (const report of reports) store.onReport(report);
   detector.onLink(true, 0);
   detector.onLeadership(true, 0);
   detector.setHosts(registeredHosts(state.view(), ZERO_WALL_MS));
@@ -52,7 +52,7 @@ export function bigDeployment(options: BigOptions): { readonly view: PlanView; r
   const viewAt = (atMs: number): PlanView => ({
     db: state.view(),
     detector: detector.view(),
-    image,
+    reports: store,
     config: derivePlanConfig(timing),
     masterLineage: 0,
     masterTerm: 1,

@@ -10,7 +10,8 @@ import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { askMasters } from "../../deploy/cli/process/find-shard-zero.js";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
 import { deriveTiming } from "../../master/detect/index.js";
-import { Master, type MasterMember } from "../../master/loop/index.js";
+import { Master } from "../../master/loop/index.js";
+import type { MasterMember } from "../../master/members/index.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
 import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
@@ -240,7 +241,7 @@ export class Deployment {
         const view = master.loop.view();
         const hosts = [...(view?.detector.hosts.values() ?? [])];
         // A host also counts as reached before anybody has tried.
-        const hasTried = (hostId: string): boolean => view?.image.report(hostId)?.contacts?.length === hosts.length - 1;
+        const hasTried = (hostId: string): boolean => view?.reports.of(hostId)?.contacts?.length === hosts.length - 1;
         return hosts.length > 0 && hosts.every(({ hostId, reached }) => reached && hasTried(hostId));
       }),
     ).then(() => {});

@@ -300,10 +300,10 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "backup-ignores-broken-hold",
-    file: "master/loop/backup/keyspace-cut.ts",
+    file: "master/backup/keyspace-cut.ts",
     find: "([, lasted]) => !lasted",
     replace: "([, lasted]) => lasted === undefined",
     invariant: "a backup succeeds although a shard took messages before all were pinned",
-    tests: ["master/loop/backup/keyspace-cut.integration.test.ts"],
+    tests: ["master/backup/keyspace-cut.integration.test.ts"],
   },
 ];

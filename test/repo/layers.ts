@@ -64,6 +64,7 @@ const OBJECTS_HOST = [
 ];
 const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
+const RUNNING_MASTER = ["master/members/", "master/backup/", "master/loop/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
 const GRPC = ["@grpc/grpc-js"];
@@ -230,15 +231,21 @@ export const LAYERS: readonly Layer[] = [
   { folder: "master/db/state/", may: PURE, packages: [] },
   { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
   { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
+  { folder: "master/members/", may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER], packages: [...NODE, ...PROTOBUF] },
+  {
+    folder: "master/backup/",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/members/"],
+    packages: [...NODE, ...PROTOBUF],
+  },
   {
     folder: "master/loop/",
-    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/members/", "master/backup/"],
     packages: [...NODE, ...PROTOBUF, "node-cron"],
   },
-  { folder: "master/views/", may: ["shared/", ...PLANNER, "master/loop/"], packages: [] },
+  { folder: "master/views/", may: ["shared/", ...PLANNER, ...RUNNING_MASTER], packages: [] },
   {
     folder: "master/api/",
-    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/loop/", "master/views/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, ...RUNNING_MASTER, "master/views/"],
     packages: [...NODE, ...PROTOBUF, ...GRPC],
   },
   { folder: "master/dashboard/", may: ["shared/", "master/"], packages: NODE },
@@ -302,7 +309,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
 
 /** Other folders import these only through their index.ts, ports and types. */
 export const CLOSED_FOLDERS =
-  /^(nodehost\/(raft|rsm|logdb|transport|engine|apps|workers|tools|instances)|master\/(db|detect|plan|loop|api))\//;
+  /^(nodehost\/(raft|rsm|logdb|transport|engine|apps|workers|tools|instances)|master\/(db|detect|plan|members|backup|loop|api))\//;
 export const SIDE_DOORS = /\/(index|port|ports|types|state-machine)\.ts$/;
 
 export function layerOf(path: string): Layer | undefined {

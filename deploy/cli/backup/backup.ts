@@ -92,7 +92,7 @@ async function backupsIn(call: Call, directory: string | undefined): Promise<rea
     if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory ${JSON.stringify(directory)} is not found`);
   }
-  const { listRuns } = await import("../../../master/loop/index.js");
+  const { listRuns } = await import("../../../master/backup/index.js");
   const { createRealFiles } = await import("../../../shared/files/real-files.js");
   return await listRuns(createRealFiles(), path.resolve(directory)).catch((error: unknown) => {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be read: ${errorText(error)}`);

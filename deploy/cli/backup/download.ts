@@ -6,7 +6,7 @@
  */
 import { mkdir, readdir, rm } from "node:fs/promises";
 import * as path from "node:path";
-import { exportName, parseManifest, STARTED, writeManifestText, writeStarted } from "../../../master/loop/index.js";
+import { exportName, parseManifest, STARTED, writeManifestText, writeStarted } from "../../../master/backup/index.js";
 import { writeExport } from "../../../nodehost/backups.js";
 import type { BackupProgress } from "../../../shared/client/index.js";
 import type { BackupPart } from "../../../shared/client/masters/master-backups.js";

@@ -4,8 +4,8 @@
  * keyspace and shard under its own name.
  */
 
+import { checkNotSplitSince } from "../../../master/backup/index.js";
 import { isRestoring, type MasterView, retirementOf, slotsByShard } from "../../../master/db/index.js";
-import { checkNotSplitSince } from "../../../master/loop/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";

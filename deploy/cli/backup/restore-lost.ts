@@ -1,5 +1,5 @@
 /** Brings back, under their own ids, shards whose data is lost everywhere. The masters complete what this orders. */
-import { checkNotSplitSince } from "../../../master/loop/index.js";
+import { checkNotSplitSince } from "../../../master/backup/index.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 import { Waiting } from "../common/waiting.js";

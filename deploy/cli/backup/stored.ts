@@ -5,8 +5,8 @@
  */
 import { existsSync, statSync } from "node:fs";
 import * as path from "node:path";
+import { exportName, listRuns, MANIFEST, parseManifest, type RunSummary } from "../../../master/backup/index.js";
 import { type MasterView, SnapshotDecoder } from "../../../master/db/index.js";
-import { exportName, listRuns, MANIFEST, parseManifest, type RunSummary } from "../../../master/loop/index.js";
 import {
   EXPORTED_DESCRIPTION,
   EXPORTED_SNAPSHOT,

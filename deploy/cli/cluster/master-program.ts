@@ -5,7 +5,8 @@
  * found the deployment and every other machine of the list says that it runs no master.
  */
 import "../process/quiet-grpc.js";
-import { checkSchedules, confirmMove, type KnownMasters } from "../../../master/loop/index.js";
+import { checkSchedules } from "../../../master/loop/index.js";
+import { confirmMove, type KnownMasters } from "../../../master/members/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";

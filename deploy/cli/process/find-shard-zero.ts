@@ -1,6 +1,6 @@
 /** Asks the running masters for the state of shard 0, so that a starting master can identify itself (identify.ts). */
 import type { drumline } from "#gen/drumline.js";
-import type { KnownMasters } from "../../../master/loop/index.js";
+import type { KnownMasters } from "../../../master/members/index.js";
 import { Access, GrpcClient } from "../../../shared/access/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";

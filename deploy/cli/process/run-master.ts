@@ -10,15 +10,12 @@ import { createDashboard, type MasterPage } from "../../../master/dashboard/inde
 import { deriveTiming } from "../../../master/detect/index.js";
 import {
   checkSchedules,
-  identify,
-  type KnownMasters,
   Master,
-  type MasterMember,
   type MasterOptions,
   type ScheduleOptions,
   Schedules,
-  SPARE_POLL_MS,
 } from "../../../master/loop/index.js";
+import { identify, type KnownMasters, type MasterMember, SPARE_POLL_MS } from "../../../master/members/index.js";
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { BusStatus } from "../../../shared/bus/port.js";

@@ -74,13 +74,13 @@ export function* hostPage(view: PlanView, params: URLSearchParams): Sliced<objec
 }
 
 /** Throws DL_ERR_HOST_NOT_FOUND. */
-export function hostLook(view: PlanView, hostId: string) {
+export function getHostPanel(view: PlanView, hostId: string) {
   const record = view.db.hosts.get(hostId);
   if (record === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId));
   return {
     host: hostsShown(view, [record])[0],
-    contacts: view.image.report(hostId)?.contacts ?? [],
-    curves: view.image.history.of(hostId),
+    contacts: view.reports.of(hostId)?.contacts ?? [],
+    curves: view.reports.history.of(hostId),
   };
 }
 

@@ -18,7 +18,7 @@ import {
   summaryOf,
   sumOf,
 } from "../../views/keyspace-views.js";
-import type { Leading } from "../../views/leading.js";
+import type { LeaderState } from "../../views/leader-state.js";
 import { stateOfShard } from "../../views/shard-views.js";
 
 const KEYSPACES_MAX = 200;
@@ -26,7 +26,7 @@ const ROWS_MAX = 200;
 const HOT_KEYS_MAX = 10;
 
 /** Without a name it shows the first keyspace that has problems, or else the first of all. */
-export function* keyspaceLook(leading: Leading, name: string | null): Sliced<object> {
+export function* getKeyspacePanel(leading: LeaderState, name: string | null): Sliced<object> {
   const all = yield* keyspaceFigures(leading.view);
   const troubled = all.filter(({ problems }) => problems.length > 0);
   const chosen = name === null ? (troubled[0] ?? all[0]) : all.find((one) => one.name === name);
@@ -39,7 +39,7 @@ export function* keyspaceLook(leading: Leading, name: string | null): Sliced<obj
   };
 }
 
-function detailsOf(leading: Leading, figures: KeyspaceFigures): object {
+function detailsOf(leading: LeaderState, figures: KeyspaceFigures): object {
   const { name, reports, failingMethods, methods, slowest, fullest } = figures;
   const record = leading.view.db.keyspaces.get(name);
   const types = new Map<string, number>(methods.map(({ type }) => [type, 0]));

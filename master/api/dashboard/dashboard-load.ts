@@ -15,11 +15,11 @@ interface HostCurves {
 }
 
 /** `total` has the sum of the writes, their mean duration, and the busiest processor and fullest disk of each step. */
-export function* loadLook(view: PlanView): Sliced<object> {
+export function* getLoadPanel(view: PlanView): Sliced<object> {
   const hosts: HostCurves[] = [];
   for (const { hostId, removed } of view.db.hosts.values()) {
     yield;
-    const curves = removed ? undefined : view.image.history.of(hostId);
+    const curves = removed ? undefined : view.reports.history.of(hostId);
     if (curves !== undefined) hosts.push({ hostId, curves });
   }
   const total = yield* totalOf(hosts);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
-import { operationLook } from "./dashboard-operations.js";
+import { getOperationPanel } from "./dashboard-operations.js";
 
 /** The operation that replaces a lost voter of a shard with so many non-voting members. */
 function replacement(nonVotings: number) {
@@ -13,7 +13,7 @@ function replacement(nonVotings: number) {
   world.kill(Number(hostId.slice(1)));
   const ended = () => world.state.history.find(({ kind }) => kind === "replace");
   assert.ok(world.runUntil(() => ended() !== undefined, LONG_MS));
-  const rows = operationLook({ view: world.view(), plan: world.step() }).ended;
+  const rows = getOperationPanel({ view: world.view(), plan: world.step() }).ended;
   const row = rows.find(({ operationId }) => operationId === ended()?.operationId);
   return [row?.kind, row?.steps.map(({ kind }) => kind).sort()];
 }

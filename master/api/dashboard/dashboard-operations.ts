@@ -1,7 +1,7 @@
 /** Dashboard queries about operations. Steps are structured data, not text. */
 import type { Operation } from "../../db/index.js";
 import type { Plan, PlanView } from "../../plan/index.js";
-import type { Leading } from "../../views/leading.js";
+import type { LeaderState } from "../../views/leader-state.js";
 import { detailOf } from "../../views/views.js";
 
 const OPEN_MAX = 200;
@@ -9,7 +9,7 @@ const ENDED_MAX = 100;
 const NOTES_MAX = 50;
 
 /** Open operations, oldest first, and the latest finished ones. */
-export function operationLook({ view, plan }: Leading) {
+export function getOperationPanel({ view, plan }: LeaderState) {
   const open = openOperations(view, plan, OPEN_MAX);
   const ended = view.db.history.slice(-ENDED_MAX).reverse();
   return { open, ended: ended.map((operation) => operationRow(plan, operation)) };
@@ -21,7 +21,7 @@ export function openOperations(view: PlanView, plan: Plan, max: number) {
 }
 
 /** All stored operations of one shard, newest first. */
-export function operationsOfShard({ view, plan }: Leading, shardId: number) {
+export function operationsOfShard({ view, plan }: LeaderState, shardId: number) {
   const all = [...view.db.history, ...view.db.operations.values()].filter((one) => one.shardId === shardId);
   return all.reverse().map((operation) => operationRow(plan, operation));
 }

@@ -4,12 +4,12 @@ import { pick } from "../../../shared/pick.js";
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { Slicer } from "../../../shared/scheduling/slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { MasterMember } from "../../loop/index.js";
+import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { roomNotes, waitsText } from "../../plan/index.js";
+import { capacityNotes, waitsText } from "../../plan/index.js";
 import { hostFaults } from "../../views/host-notes.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
-import type { Leading } from "../../views/leading.js";
+import type { LeaderState } from "../../views/leader-state.js";
 import { overloadNotes } from "../../views/overload-notes.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
 import { eventList, hostCounts, modeOf } from "../../views/views.js";
@@ -36,13 +36,13 @@ interface Summary {
 }
 
 /** Data from which a dashboard query is answered. */
-export interface Looking extends Leading {
+export interface DashboardContext extends LeaderState {
   readonly slicer: Pick<Slicer, "run">;
   readonly about: About;
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }
 
-export function headOf({ view, plan, about }: Looking) {
+export function headOf({ view, plan, about }: DashboardContext) {
   return {
     ...about,
     featureLevel: view.db.featureLevel,
@@ -53,23 +53,23 @@ export function headOf({ view, plan, about }: Looking) {
   };
 }
 
-export function* overview(looking: Looking): Sliced<object> {
-  const { view, plan } = looking;
+export function* overview(dashboard: DashboardContext): Sliced<object> {
+  const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
   // Reasons that concern the whole deployment.
   const notes = plan.notDone.filter((reason) => reason.shardId === 0).map(({ waits }) => waitsText(waits));
   const hosts = yield* hostCells(view, HOSTS_MAX);
-  const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
+  const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
-  const room = yield* roomNotes(view, plan);
-  const { backup, certificates } = looking.protection?.() ?? {};
+  const room = yield* capacityNotes(view, plan);
+  const { backup, certificates } = dashboard.protection?.() ?? {};
   return {
     backup: backup && pick(backup, "text", "needsAttention"),
     certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
-    ...shardFindings(looking),
+    ...shardFindings(dashboard),
     hostNotes: hostFaults(view).lines,
     overloadNotes: overloadNotes(view),
     heapNotes: room.heap.lines,
@@ -91,7 +91,7 @@ interface ShardCell {
   readonly reason: string;
 }
 
-function allShards({ view, plan }: Looking): ShardCell[] {
+function allShards({ view, plan }: DashboardContext): ShardCell[] {
   const statuses = new Map(plan.shards.map((status) => [status.shardId, status]));
   const ids: ShardId[] = [];
   for (const { shardId, tombstone } of view.db.shards.values()) if (!tombstone) ids.push(shardId);
@@ -101,7 +101,7 @@ function allShards({ view, plan }: Looking): ShardCell[] {
 const GRAVE: ReadonlySet<string> = new Set(["quorumLost", "noLeader", "inconsistent"]);
 
 /** With very many shards, only those with problems get a cell, the worst first. */
-function worstShards({ view, plan }: Looking): ShardCell[] {
+function worstShards({ view, plan }: DashboardContext): ShardCell[] {
   const grave: ShardStatus[] = [];
   const others: ShardStatus[] = [];
   for (const status of plan.shards) {

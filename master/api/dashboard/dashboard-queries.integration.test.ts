@@ -4,7 +4,7 @@ import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
-import type { LoadCurves, ObservationImage } from "../../detect/index.js";
+import type { LoadCurves, ReportStore } from "../../detect/index.js";
 import { waitsText } from "../../plan/index.js";
 import { hostsShown } from "../../views/views.js";
 import { look } from "./dashboard-queries.js";
@@ -132,8 +132,8 @@ describe("dashboard queries with 2,100 hosts", () => {
   });
 
   it("load: sums over all hosts, and the curves of the busiest", async () => {
-    const { history } = big.view.image as ObservationImage;
-    for (const { hostId, load } of big.view.image.reports()) {
+    const { history } = big.view.reports as ReportStore;
+    for (const { hostId, load } of big.view.reports.all()) {
       history.note(hostId, { ...load, cpuPercent: hostId === hostIdOf(9) ? 80 : 5 }, 0);
     }
     const { total, hosts, more } = await ask("load");
@@ -142,7 +142,7 @@ describe("dashboard queries with 2,100 hosts", () => {
     assert.equal(hosts[0]?.hostId, hostIdOf(9));
     assert.equal(hosts.length + more, SIZE.hosts);
 
-    const [busy, idle] = big.view.image.reports();
+    const [busy, idle] = big.view.reports.all();
     assert.ok(busy !== undefined && idle !== undefined);
     history.note(busy.hostId, { ...busy.load, writesPerSecond: 990, writeMicros: 1_000 }, 30_000);
     history.note(idle.hostId, { ...idle.load, writesPerSecond: 10, writeMicros: 101_000 }, 30_000);

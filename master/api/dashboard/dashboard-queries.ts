@@ -19,12 +19,12 @@ import { OpError } from "../../../shared/errors.js";
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
-import { hostLook, hostName, hostPage } from "./dashboard-hosts.js";
-import { keyspaceLook } from "./dashboard-keyspaces.js";
-import { loadLook } from "./dashboard-load.js";
-import { operationLook } from "./dashboard-operations.js";
-import { headOf, type Looking, overview } from "./dashboard-overview.js";
-import { shardLook, shardPage } from "./dashboard-shards.js";
+import { getHostPanel, hostName, hostPage } from "./dashboard-hosts.js";
+import { getKeyspacePanel } from "./dashboard-keyspaces.js";
+import { getLoadPanel } from "./dashboard-load.js";
+import { getOperationPanel } from "./dashboard-operations.js";
+import { type DashboardContext, headOf, overview } from "./dashboard-overview.js";
+import { getShardPanel, shardPage } from "./dashboard-shards.js";
 import { wholeNumber } from "./query-params.js";
 
 const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces, operations, settings, events";
@@ -34,53 +34,53 @@ const NAMES_MAX = 2_000;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
 /** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not found. */
-export async function look(looking: Looking, question: string): Promise<string> {
+export async function look(dashboard: DashboardContext, question: string): Promise<string> {
   if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
   }
   const { pathname, searchParams } = new URL(question, "look:/");
-  return await looking.slicer.run(answerText(looking, pathname.slice(1), searchParams), "background");
+  return await dashboard.slicer.run(answerText(dashboard, pathname.slice(1), searchParams), "background");
 }
 
-function* answerText(looking: Looking, path: string, params: URLSearchParams): Sliced<string> {
-  const body = yield* answer(looking, path, params);
+function* answerText(dashboard: DashboardContext, path: string, params: URLSearchParams): Sliced<string> {
+  const body = yield* answer(dashboard, path, params);
   yield;
-  const json = JSON.stringify({ head: headOf(looking), ...body });
+  const json = JSON.stringify({ head: headOf(dashboard), ...body });
   yield;
-  const names = yield* namesIn(looking, json);
+  const names = yield* namesIn(dashboard, json);
   return `${json.slice(0, -1)},"names":${JSON.stringify(names)}}`;
 }
 
-function* answer(looking: Looking, path: string, params: URLSearchParams): Sliced<object> {
+function* answer(dashboard: DashboardContext, path: string, params: URLSearchParams): Sliced<object> {
   const [subject, id = ""] = path.split("/");
   switch (subject) {
     case "overview":
-      return yield* overview(looking);
+      return yield* overview(dashboard);
     case "hosts":
-      return yield* hostPage(looking.view, params);
+      return yield* hostPage(dashboard.view, params);
     case "host":
-      return hostLook(looking.view, id);
+      return getHostPanel(dashboard.view, id);
     case "load":
-      return yield* loadLook(looking.view);
+      return yield* getLoadPanel(dashboard.view);
     case "shards":
-      return yield* shardPage(looking, params);
+      return yield* shardPage(dashboard, params);
     case "shard":
-      return shardLook(looking, wholeNumber("the shard", id));
+      return getShardPanel(dashboard, wholeNumber("the shard", id));
     case "keyspaces":
-      return yield* keyspaceLook(looking, params.get("name"));
+      return yield* getKeyspacePanel(dashboard, params.get("name"));
     case "settings":
-      return { settings: settingsLook(looking.view) };
+      return { settings: settingsLook(dashboard.view) };
     case "operations":
-      return operationLook(looking);
+      return getOperationPanel(dashboard);
     case "events":
-      return eventList(looking.view, { after: 0, limit: EVENTS_MAX });
+      return eventList(dashboard.view, { after: 0, limit: EVENTS_MAX });
     default:
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(path)} is asked, expected ${QUERIES}`);
   }
 }
 
 /** Names of all hosts whose ids are in the answer: their label `name`, or their address. */
-function* namesIn({ view }: Looking, json: string): Sliced<Record<string, string>> {
+function* namesIn({ view }: DashboardContext, json: string): Sliced<Record<string, string>> {
   const names: Record<string, string> = {};
   let count = 0;
   for (const [hostId] of json.matchAll(HOST_ID)) {

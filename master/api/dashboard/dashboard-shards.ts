@@ -9,7 +9,7 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
-import type { Leading } from "../../views/leading.js";
+import type { LeaderState } from "../../views/leader-state.js";
 import { planShown } from "../../views/plan-view.js";
 import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
 import { operationsOfShard } from "./dashboard-operations.js";
@@ -45,7 +45,7 @@ interface Wanted extends Filter {
 }
 
 /** `params` contains the fields of Wanted. */
-export function* shardPage(leading: Leading, params: URLSearchParams): Sliced<object> {
+export function* shardPage(leading: LeaderState, params: URLSearchParams): Sliced<object> {
   const text = (name: string): string => params.get(name) ?? "";
   const limit = wholeNumber("limit", text("limit") || String(LIMIT));
   if (limit < 1 || limit > LIMIT_MAX) {
@@ -63,7 +63,7 @@ function sortOf(word: string): ShardSort | undefined {
 }
 
 /** The first matching shards in the wanted order, the number of all matches, and the number of those up to `after`. */
-export function* selectShards(leading: Leading, wanted: Wanted) {
+export function* selectShards(leading: LeaderState, wanted: Wanted) {
   const { view, plan } = leading;
   const first = new First(wanted.limit);
   const { after, sort } = wanted;
@@ -90,7 +90,7 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
 }
 
 /** Shards that may be in `state`. Unhealthy states are looked up in the plan, which avoids a scan of all shards. */
-function* candidates({ view, plan }: Leading, state: string): Generator<ShardRecord> {
+function* candidates({ view, plan }: LeaderState, state: string): Generator<ShardRecord> {
   if (state === "" || state === "healthy") {
     const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));
     for (const shard of view.db.shards.values()) {
@@ -152,7 +152,7 @@ class First {
 }
 
 /** Throws DL_ERR_SHARD_NOT_FOUND. */
-export function shardLook(leading: Leading, shardId: ShardId) {
+export function getShardPanel(leading: LeaderState, shardId: ShardId) {
   const { view, plan } = leading;
   const subject = `shard:${shardId}`;
   const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);

@@ -19,7 +19,7 @@ import { durationText } from "../../../shared/text/duration.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
-import type { Leading } from "../../views/leading.js";
+import type { LeaderState } from "../../views/leader-state.js";
 import { shardOf, stateOfShard } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
 import { checkAnswer } from "./check-answer.js";
@@ -90,7 +90,7 @@ export class PlannerRounds {
     return answer;
   }
 
-  *#shardsOf(leading: Leading): Sliced<ManagedShard[]> {
+  *#shardsOf(leading: LeaderState): Sliced<ManagedShard[]> {
     const { db } = leading.view;
     if (db.revision !== this.#chosen.revision) {
       const found: ShardRecord[] = [];

@@ -1,6 +1,6 @@
 /**
  * The record with which a leading master announces that it replaces a master at the same address
- * (master/loop/members/empty-masters.ts). Between the removal of the old member and the addition of the new one, only this
+ * (master/members/empty-masters.ts). Between the removal of the old member and the addition of the new one, only this
  * record tells the next leader that the address is wanted.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";

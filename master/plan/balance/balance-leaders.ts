@@ -10,17 +10,17 @@ import type { HostId } from "../../../shared/types/ids.js";
 import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
-import { EFFORT_APART, relieveHot, type StuckShard } from "./hot-shards.js";
+import { CPU_GAP_PERCENT, relieveHot, type StuckShard } from "./hot-shards.js";
 import {
   type Counts,
   candidates,
   countOf,
+  factsIfLeaderMovable,
   give,
   isWanted,
   type Led,
   mayLead,
   type Round,
-  steady,
   toleranceOf,
 } from "./leader-round.js";
 
@@ -48,10 +48,10 @@ export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): S
     keepUneven(ctx);
     return { actions: [], stuck: undefined };
   }
-  const counts = new Map<HostId, number>(hostIds.map((hostId) => [hostId, ctx.leaders(hostId)]));
+  const counts = new Map<HostId, number>(hostIds.map((hostId) => [hostId, ctx.leaderCount(hostId)]));
   // Hosts report their number of leaders and their load. While both are even, only placement rules can require a
   // transfer.
-  const onlyRules = isEven(ctx, counts) && effortsOf(ctx, counts) === undefined;
+  const onlyRules = isEven(ctx, counts) && findCpuExtremes(ctx, counts) === undefined;
   if (!onlyRules) for (const hostId of hostIds) counts.set(hostId, 0);
   const led: Led[] = [];
   const shards = ctx.view.db.shards.values();
@@ -80,7 +80,7 @@ function preferred(round: Round, { shard, hostId }: Led): void {
   const { ctx } = round;
   const filters = shard.spec.placement.length === 0 ? undefined : ctx.rules(shard.spec).leader;
   if (filters === undefined || isWanted(ctx, filters, hostId)) return;
-  const facts = steady(ctx, shard);
+  const facts = factsIfLeaderMovable(ctx, shard);
   if (facts === undefined) return;
   const able = candidates(round, facts).filter((m) => isWanted(ctx, filters, m.hostId));
   const best = able.sort((a, b) => countOf(round, a.hostId) - countOf(round, b.hostId))[0];
@@ -110,7 +110,7 @@ function* spread(round: Round, led: readonly Led[]): Sliced<void> {
     const { shard, hostId } = one;
     const here = counts.get(hostId) ?? 0;
     if (here - Math.min(...counts.values()) <= tolerance || round.done.has(shard.shardId)) continue;
-    const facts = steady(ctx, shard);
+    const facts = factsIfLeaderMovable(ctx, shard);
     if (facts === undefined) continue;
     const better = candidates(round, facts)
       .filter((m) => here - countOf(round, m.hostId) > tolerance && mayLead(ctx, one, m.hostId))
@@ -127,19 +127,19 @@ interface Extremes {
 }
 
 /** The busiest and the least busy host; undefined if their difference is small. */
-function effortsOf(ctx: PlanContext, counts: Counts): Extremes | undefined {
-  const effort = (hostId: HostId): number => ctx.view.image.report(hostId)?.load.cpuPercent ?? 0;
+function findCpuExtremes(ctx: PlanContext, counts: Counts): Extremes | undefined {
+  const effort = (hostId: HostId): number => ctx.view.reports.of(hostId)?.load.cpuPercent ?? 0;
   const known = [...counts.keys()].filter((hostId) => effort(hostId) > 0).sort((a, b) => effort(a) - effort(b));
   const [coolest, hottest] = [known[0], known.at(-1)];
   if (coolest === undefined || hottest === undefined) return undefined;
   const apart = effort(hottest) - effort(coolest);
-  return apart < EFFORT_APART ? undefined : { coolest, hottest, apart, most: effort(hottest) };
+  return apart < CPU_GAP_PERCENT ? undefined : { coolest, hottest, apart, most: effort(hottest) };
 }
 
 /** Transfers leaderships from busy hosts to less busy ones: those of hot shards, or any if no loads are reported. */
 function* relieve(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
   const { ctx } = round;
-  const efforts = effortsOf(ctx, round.counts);
+  const efforts = findCpuExtremes(ctx, round.counts);
   if (efforts === undefined || !ctx.memory.cluster.hasLasted("loadUneven", ctx.view.config.calmMs)) return undefined;
   const isKnown = led.some(({ hostId, load }) => hostId === efforts.hottest && load !== undefined);
   if (isKnown) return yield* relieveHot(round, led);
@@ -161,7 +161,7 @@ function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Slic
     // After one more transfer the number of leaders must still be even, and the difference in load smaller than before.
     if (countOf(round, coolest) + 2 - countOf(round, hottest) > toleranceOf(round) || apart <= 2 * eachLeader) return;
     if (one.hostId !== hottest || !mayLead(ctx, one, coolest)) continue;
-    const facts = steady(ctx, one.shard);
+    const facts = factsIfLeaderMovable(ctx, one.shard);
     const target = facts === undefined ? undefined : candidates(round, facts).find((m) => m.hostId === coolest);
     if (facts === undefined || target === undefined) continue;
     give(round, facts, target, "that host is less busy");

@@ -86,12 +86,12 @@ test("replicas leave a disk that other programs have filled, and do not return",
   quiet(world);
   const size = 100 * 2 ** 30;
   for (const host of world.hosts.values()) {
-    const isFull = host === world.host(1);
+    const isDiskFull = host === world.host(1);
     host.disk = {
       ...host.disk,
       diskUsedBytes: 2 ** 30,
       diskSizeBytes: size,
-      diskFreeBytes: isFull ? 2 ** 20 : size / 2,
+      diskFreeBytes: isDiskFull ? 2 ** 20 : size / 2,
     };
   }
   assert.ok(

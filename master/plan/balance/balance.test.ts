@@ -113,15 +113,15 @@ test("a new member that lags briefly after its promotion does not revert the mov
   const four = (): boolean => [...world.shards.values()].some((s) => s.membership.voters.size === 4);
   assert.ok(world.runUntil(four, LONG_MS));
   const [shardId, shard] = [...world.shards].find(([, s]) => s.membership.voters.size === 4) ?? [0, undefined];
-  const newcomer = Math.max(...(shard?.membership.voters.keys() ?? []));
+  const newMember = Math.max(...(shard?.membership.voters.keys() ?? []));
   assert.ok(shard !== undefined);
   shard.commit += 3_000;
   for (const [id, hostId] of shard.membership.voters) {
     const replica = world.hosts.get(hostId)?.replica(shardId, id);
-    if (replica !== undefined) replica.match = id === newcomer ? 1 : shard.commit;
+    if (replica !== undefined) replica.match = id === newMember ? 1 : shard.commit;
   }
   settled(world);
-  assert.ok(shard.membership.voters.has(newcomer));
+  assert.ok(shard.membership.voters.has(newMember));
   assert.ok(world.state.history.every((o) => o.kind !== "move" || o.state === "done"));
 });
 

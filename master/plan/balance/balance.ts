@@ -15,14 +15,14 @@ import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
 import { DISK } from "../placement/resources.js";
-import { copyWeight, SMALL_COPIES_PER_SLOT } from "../repair/copy-weight.js";
-import { standIn } from "../repair/repair.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { chooseNonVoterToPromote } from "../repair/repair.js";
+import { SMALL_SHARDS_PER_SLOT, transferWeight } from "../repair/transfer-weight.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { BalanceObstacle, Wait } from "../waits.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
 import type { StuckShard } from "./hot-shards.js";
-import { inUse, type Moved, mayBalance, movedLately, settled, startMove } from "./moves.js";
+import { factsIfMovable, inUse, type Moved, mayBalance, movedLately, startMove } from "./moves.js";
 
 /** Maximum number of shards per pass that are checked for better places. */
 const PATROL_MAX = 4_000;
@@ -32,15 +32,15 @@ const TRIES_MAX = 64;
 /** Small shards move within a second or two, so the usual pause between rounds would leave the hosts idle. */
 const SMALL_MOVES_PAUSE_MS = 500;
 
-export interface Balance {
+export interface BalanceResult {
   readonly actions: readonly PlannedAction[];
   readonly waits: readonly Wait[];
 }
 
-const NOTHING: Balance = { actions: [], waits: [] };
+const NOTHING: BalanceResult = { actions: [], waits: [] };
 
 /** `busy`: repairs are needed or in progress. */
-export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
+export function* balance(ctx: PlanContext, busy: boolean): Sliced<BalanceResult> {
   const hosts = inUse(ctx);
   if (hosts.length < 2 || !ctx.mayPlan) return NOTHING;
   const why = whyNotCalm(ctx, busy);
@@ -61,8 +61,8 @@ export function* balance(ctx: PlanContext, busy: boolean): Sliced<Balance> {
   const actions: PlannedAction[] = [];
   yield* improve(ctx, recent, actions);
   yield* even({ ctx, hosts, recent, actions });
-  if (actions.some(({ shardId }) => copyWeight(ctx.view, shardId) < 1)) ctx.memory.startCooldown(["smallMoves"]);
-  const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
+  if (actions.some(({ shardId }) => transferWeight(ctx.view, shardId) < 1)) ctx.memory.startCooldown(["smallMoves"]);
+  const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isDiskFull(hostId));
   if (quick.length < 2) return { actions, waits: [] };
   const { actions: transfers, stuck } = yield* balanceLeaders(ctx, quick);
   if (stuck !== undefined && actions.length === 0) actions.push(...makeWay({ ctx, hosts, recent, actions }, stuck));
@@ -93,7 +93,7 @@ function* improve(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, actions
     yield;
     const shard = recent.get(shardId)?.hot === true ? undefined : ctx.view.db.shards.get(shardId);
     if (shard === undefined) continue;
-    const facts = settled(ctx, shard);
+    const facts = factsIfMovable(ctx, shard);
     const action = facts === undefined ? undefined : betterPlace(ctx, facts);
     if (action !== undefined) actions.push(action);
   }
@@ -129,19 +129,26 @@ function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined): boolean {
 function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undefined {
   const { spec, shardId } = facts.shard;
   const taken = hostsHolding(ctx, facts);
-  for (const victim of facts.voters) {
-    const about = { spec, role: "voter" as const, staying: stayingHosts(facts, victim) };
-    const cost = spreadCost(ctx, about, victim.hostId);
+  for (const oldMember of facts.voters) {
+    const about = { spec, role: "voter" as const, staying: stayingHosts(facts, oldMember) };
+    const cost = spreadCost(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
     // The only better host may have a non-voting member. It becomes the voter, and a repair adds another one.
-    for (const place of ["place" in placement ? placement.place : undefined, standIn(ctx, facts, victim)]) {
+    for (const place of [
+      "place" in placement ? placement.place : undefined,
+      chooseNonVoterToPromote(ctx, facts, oldMember),
+    ]) {
       const host = place && ctx.view.db.hosts.get(place.hostId);
       if (host === undefined) continue;
       const to = host.hostId;
-      if (ctx.isAvoided(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
+      if (
+        ctx.isAvoided(to) ||
+        compareRanks(spreadCost(ctx, about, to), cost) >= 0 ||
+        !ctx.mayMove(oldMember.hostId, to)
+      )
         continue;
-      return startMove(ctx, facts, { victim, host, why: `better spread or fit with the placement rules on ${to}` });
+      return startMove(ctx, facts, { oldMember, host, why: `better spread or fit with the placement rules on ${to}` });
     }
   }
   return undefined;
@@ -171,7 +178,7 @@ interface Evening {
 function* even({ ctx, hosts, recent, actions }: Evening): Sliced<void> {
   const tolerance = toleranceOf(ctx, hosts);
   const { movesMax } = ctx.view.config;
-  for (let n = 0; n < movesMax * SMALL_COPIES_PER_SLOT; n++) {
+  for (let n = 0; n < movesMax * SMALL_SHARDS_PER_SLOT; n++) {
     yield;
     const byLoad = [...hosts].sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId) || order(a, b));
     const action = evenOnce({ ctx, tolerance, recent }, byLoad);
@@ -191,7 +198,8 @@ function order(a: HostRecord, b: HostRecord): number {
 function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard): PlannedAction[] {
   const moved = recent.get(shard.shardId);
   // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
-  const facts = moved?.hot === true || ctx.memory.isCooling(["hotFollowerMoved"]) ? undefined : settled(ctx, shard);
+  const facts =
+    moved?.hot === true || ctx.memory.isCooling(["hotFollowerMoved"]) ? undefined : factsIfMovable(ctx, shard);
   if (facts === undefined) return [];
   const tolerance = toleranceOf(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
@@ -199,11 +207,12 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
   for (const hostId of better) {
     const to = ctx.view.db.hosts.get(hostId);
     if (to === undefined || moved?.from.has(hostId) === true) continue;
-    for (const victim of followers) {
-      const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(victim.hostId) - 1);
-      if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayBalance(ctx, facts, victim, to)) continue;
+    for (const oldMember of followers) {
+      const apart = ctx.weightOf(hostId) + 1 - (ctx.weightOf(oldMember.hostId) - 1);
+      if (apart > tolerance || !ctx.mayMove(oldMember.hostId, hostId) || !mayBalance(ctx, facts, oldMember, to))
+        continue;
       ctx.memory.startCooldown(["hotFollowerMoved"]);
-      return [startMove(ctx, facts, { victim, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
+      return [startMove(ctx, facts, { oldMember, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
     }
   }
   return [];
@@ -218,7 +227,7 @@ interface Step {
 function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | undefined {
   const { ctx, tolerance } = step;
   // A replica that left a full disk must not return because the host has few replicas now.
-  const fewest = byLoad.filter(({ hostId }) => !ctx.room.isAbove(hostId, DISK, "balance")).reverse();
+  const fewest = byLoad.filter(({ hostId }) => !ctx.capacity.isAbove(hostId, DISK, "balance")).reverse();
   for (const from of byLoad.slice(0, SIDES_MAX)) {
     for (const to of fewest.slice(0, SIDES_MAX)) {
       const apart = ctx.weightOf(from.hostId) - ctx.weightOf(to.hostId);
@@ -233,10 +242,10 @@ function evenOnce(step: Step, byLoad: readonly HostRecord[]): PlannedAction | un
 
 /** Finds a member that can move between the two hosts without a worse spread of its shard. Prefers followers. */
 function moveOne({ ctx, recent }: Step, from: HostRecord, to: HostRecord): PlannedAction | undefined {
-  const replicas = [...ctx.view.image.replicasOn(from.hostId)];
+  const replicas = [...ctx.view.reports.replicasOn(from.hostId)];
   // Each move of a round starts elsewhere, or the shards that cannot move would use up the tries of all later moves.
-  const start = replicas.length === 0 ? 0 : ctx.pick(0, replicas.length, ctx.load(to.hostId));
-  let led: { readonly facts: ShardFacts; readonly victim: MemberFacts } | undefined;
+  const start = replicas.length === 0 ? 0 : ctx.pick(0, replicas.length, ctx.replicaCount(to.hostId));
+  let led: { readonly facts: ShardFacts; readonly oldMember: MemberFacts } | undefined;
   let tries = 0;
   const why = "fewer replicas there";
   for (let i = 0; i < replicas.length && tries < TRIES_MAX; i++) {
@@ -246,11 +255,12 @@ function moveOne({ ctx, recent }: Step, from: HostRecord, to: HostRecord): Plann
     const moved = recent.get(shard.shardId);
     if (moved?.hot === true || moved?.from.has(to.hostId) === true) continue;
     tries += 1;
-    const facts = settled(ctx, shard);
-    const victim = facts?.members.find((m) => m.hostId === from.hostId && m.role !== "witness");
-    if (facts === undefined || victim === undefined || !mayBalance(ctx, facts, victim, to)) continue;
-    if (facts.leader?.info.replicaId !== victim.replicaId) return startMove(ctx, facts, { victim, host: to, why });
-    led ??= { facts, victim };
+    const facts = factsIfMovable(ctx, shard);
+    const oldMember = facts?.members.find((m) => m.hostId === from.hostId && m.role !== "witness");
+    if (facts === undefined || oldMember === undefined || !mayBalance(ctx, facts, oldMember, to)) continue;
+    if (facts.leader?.info.replicaId !== oldMember.replicaId)
+      return startMove(ctx, facts, { oldMember, host: to, why });
+    led ??= { facts, oldMember };
   }
-  return led === undefined ? undefined : startMove(ctx, led.facts, { victim: led.victim, host: to, why });
+  return led === undefined ? undefined : startMove(ctx, led.facts, { oldMember: led.oldMember, host: to, why });
 }

@@ -11,21 +11,21 @@
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { ShardFacts } from "../shard-status.js";
+import type { ShardFacts } from "../shard-facts.js";
 import {
   type Candidate,
   candidates,
   countOf,
+  factsIfLeaderMovable,
   give,
   type Led,
   mayLead,
   type Round,
-  steady,
   toleranceOf,
 } from "./leader-round.js";
 
 /** Difference in processor load, in percent of a core, from which two hosts are uneven. */
-export const EFFORT_APART = 30;
+export const CPU_GAP_PERCENT = 30;
 /** A shard that causes less than this, in percent of a core, is not hot. */
 const HOT_MIN = 5;
 /** A shard moves only if it causes at most this part of the difference between the hosts. */
@@ -47,7 +47,7 @@ class Efforts {
 
   constructor({ ctx, counts }: Round, led: readonly Led[]) {
     for (const hostId of counts.keys()) {
-      const percent = ctx.view.image.report(hostId)?.load.cpuPercent ?? 0;
+      const percent = ctx.view.reports.of(hostId)?.load.cpuPercent ?? 0;
       if (percent > 0) this.#percent.set(hostId, percent);
     }
     for (const one of led) {
@@ -64,7 +64,7 @@ class Efforts {
   /** Hosts that should lead this shard instead, the least busy first. */
   better(one: Led): HostId[] {
     const here = this.#percent.get(one.hostId) ?? 0;
-    const apartMin = Math.max(EFFORT_APART, this.of(one) / PART_MAX);
+    const apartMin = Math.max(CPU_GAP_PERCENT, this.of(one) / PART_MAX);
     const found = [...this.#percent].filter(([, percent]) => here - percent >= apartMin);
     return found.sort(([, a], [, b]) => a - b).map(([hostId]) => hostId);
   }
@@ -90,7 +90,7 @@ export function* relieveHot(round: Round, led: readonly Led[]): Sliced<StuckShar
   for (const one of hot) {
     yield;
     const better = efforts.better(one);
-    const facts = better.length === 0 ? undefined : steady(ctx, one.shard);
+    const facts = better.length === 0 ? undefined : factsIfLeaderMovable(ctx, one.shard);
     if (facts === undefined) continue;
     const able = candidates(round, facts).filter((m) => better.includes(m.hostId) && mayLead(ctx, one, m.hostId));
     able.sort((a, b) => better.indexOf(a.hostId) - better.indexOf(b.hostId));
@@ -121,7 +121,7 @@ function transfer(round: Round, led: readonly Led[], { one, facts, to, efforts }
     if (efforts.of(other) > QUIET_PART * efforts.of(one) || !mayLead(round.ctx, other, one.hostId)) continue;
     tried += 1;
     if (tried > EXCHANGES_TRIED_MAX) return false;
-    const quiet = steady(round.ctx, other.shard);
+    const quiet = factsIfLeaderMovable(round.ctx, other.shard);
     const back = quiet && candidates(round, quiet).find((m) => m.hostId === one.hostId);
     if (quiet === undefined || back === undefined) continue;
     return give(round, facts, to, why) && give(round, quiet, back, `in exchange for shard ${one.shard.shardId}`);

@@ -32,7 +32,7 @@ function restart(world: World, { isOrderly = true, meanwhile = (): unknown => un
   leadAllFrom(world, "h2");
   meanwhile();
   world.run(2_000);
-  world.leaderOrders = new Map();
+  world.requestedLeaders = new Map();
   world.start(1);
   world.run(5_000);
   assert.deepEqual(world.violations, []);
@@ -70,7 +70,7 @@ const OBSTACLES: Record<string, (world: World) => unknown> = {
   "a paused scheduler": (world) => world.commit({ kind: "setScheduler", paused: true, reason: "", atMs: 0 }),
   "an operator's choice of leaders": (world) =>
     Object.assign(world, {
-      leaderOrders: new Map([...world.shards].map(([shardId, { leader }]) => [shardId, leader])),
+      requestedLeaders: new Map([...world.shards].map(([shardId, { leader }]) => [shardId, leader])),
     }),
 };
 

@@ -52,7 +52,7 @@ export function* returnLeaders(ctx: PlanContext, isRepairing: boolean): Sliced<r
     yield;
     const neediest = receivers.sort((a, b) => countOf(round, b.hostId) - countOf(round, a.hostId)).at(-1);
     if (neediest === undefined) break;
-    if (neediest.options === undefined) searched += ctx.load(neediest.hostId);
+    if (neediest.options === undefined) searched += ctx.replicaCount(neediest.hostId);
     neediest.options ??= yield* listOptions(round, neediest);
     if (!(yield* takeOne(round, neediest))) receivers.pop();
   }
@@ -62,7 +62,7 @@ export function* returnLeaders(ctx: PlanContext, isRepairing: boolean): Sliced<r
 }
 
 function leads(ctx: PlanContext, offer: LeaderOffer, end: "from" | "to"): boolean {
-  return ctx.view.image.replicaOn(offer[end].hostId, offer.shardId, offer[end].replicaId)?.isLeader === true;
+  return ctx.view.reports.replicaOn(offer[end].hostId, offer.shardId, offer[end].replicaId)?.isLeader === true;
 }
 
 function isComplete(ctx: PlanContext, offer: LeaderOffer): boolean {
@@ -71,8 +71,8 @@ function isComplete(ctx: PlanContext, offer: LeaderOffer): boolean {
 
 /** The two hosts of a transfer report it at different times, so each count is corrected until its host has done so. */
 function beginRound(ctx: PlanContext, inFlight: readonly LeaderOffer[]): Round {
-  const hosts = inUse(ctx).filter(({ hostId }) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
-  const counts = new Map(hosts.map(({ hostId }) => [hostId, ctx.leaders(hostId)]));
+  const hosts = inUse(ctx).filter(({ hostId }) => !ctx.slow.hosts.has(hostId) && !ctx.isDiskFull(hostId));
+  const counts = new Map(hosts.map(({ hostId }) => [hostId, ctx.leaderCount(hostId)]));
   const add = (hostId: HostId, by: number): void => {
     const count = counts.get(hostId);
     if (count !== undefined) counts.set(hostId, count + by);
@@ -118,9 +118,9 @@ function listReceivers(round: Round, includesNewShards: boolean): Receiver[] {
 }
 
 function* listOptions({ ctx, counts }: Round, { hostId, returnedMs }: Receiver): Sliced<Map<HostId, ShardRecord[]>> {
-  const { db, image } = ctx.view;
+  const { db, reports } = ctx.view;
   const options = new Map<HostId, ShardRecord[]>();
-  for (const { shardId, isLeader, pending } of image.replicasOn(hostId)) {
+  for (const { shardId, isLeader, pending } of reports.replicasOn(hostId)) {
     yield;
     const shard = isLeader || pending ? undefined : db.shards.get(shardId);
     if (shard === undefined || shard.tombstone || (returnedMs === undefined && !isNew(ctx, shard))) continue;
@@ -160,7 +160,7 @@ function offerLeadership(round: Round, shard: ShardRecord, { hostId, returnedMs,
   // A leader that an operator or load balancing has chosen stays, unless its host has restarted since.
   const sinceReturnMs = ctx.nowMs - (ctx.host(from.hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY);
   if (
-    ctx.view.leaderOrders?.has(shardId) ||
+    ctx.view.requestedLeaders?.has(shardId) ||
     ctx.memory.isCooling(["chosenToLead", shardId, from.replicaId], sinceReturnMs)
   )
     return false;

@@ -6,10 +6,10 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { repeated } from "../housekeeping.js";
+import { buildRetriedRequest } from "../housekeeping.js";
 import { fits, type HostFilter } from "../placement/placement-rules.js";
-import { isLeaderStill } from "../repair/stalled.js";
-import { type ShardFacts, shardFacts } from "../shard-status.js";
+import { isLeaderStalled } from "../repair/stalled.js";
+import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 export interface Led {
@@ -61,12 +61,12 @@ export function countOf({ counts }: Round, hostId: HostId): number {
 export function transferable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
-  if (facts.leader === undefined || isLeaderStill(facts)) return undefined;
+  if (facts.leader === undefined || isLeaderStalled(facts)) return undefined;
   return facts.leader.info.progress.some(({ copy }) => copy !== undefined) ? undefined : facts;
 }
 
 /** Like `transferable`, but not for a shard whose leader was chosen recently. */
-export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+export function factsIfLeaderMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   return ctx.memory.isCooling(["leaderChosen", shard.shardId]) ? undefined : transferable(ctx, shard);
 }
 
@@ -97,7 +97,7 @@ export function requestTransfer(round: Round, facts: ShardFacts, to: Candidate, 
   const { shard } = facts;
   const text = `moving the leader to replica ${to.replicaId} on ${to.hostId}: ${why}`;
   const request = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
-  const action = repeated(request, { kind: "transferLeader", replicaId: to.replicaId });
+  const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId: to.replicaId });
   if (action === undefined) return false;
   actions.push(action);
   done.add(shard.shardId);

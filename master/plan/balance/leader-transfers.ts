@@ -7,9 +7,9 @@
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
+import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { TransferPurpose } from "../memory.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
+import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
 import { isFaster } from "./slow-hosts.js";
@@ -21,22 +21,22 @@ const TRANSFER_RETRIES = 4;
 
 export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { leader } = facts;
-  const why = leader === undefined ? undefined : ctx.whySheds(leader.hostId);
+  const why = leader === undefined ? undefined : ctx.evacuationReason(leader.hostId);
   if (why === undefined) return NO_HOUSEKEEPING;
-  return handOver(ctx, facts, `host ${leader?.hostId} is ${why}`);
+  return transferLeader(ctx, facts, `host ${leader?.hostId} is ${why}`);
 }
 
 /** Transfers leaderships away from slow hosts, within the limits for transfers. */
 export function* leaveSlowHosts(ctx: PlanContext): Sliced<readonly PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const [hostId, why] of ctx.slow.hosts) {
-    for (const { isLeader, shardId } of ctx.view.image.replicasOn(hostId)) {
+    for (const { isLeader, shardId } of ctx.view.reports.replicasOn(hostId)) {
       const shard = isLeader ? ctx.view.db.shards.get(shardId) : undefined;
       if (shard?.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) continue;
       const facts = shardFacts(ctx, shard, shard.confirmed);
       if (facts.leader?.hostId !== hostId) continue;
       const faster = (other: HostId): boolean => !ctx.slow.hosts.has(other) && isFaster(ctx.view, other, hostId);
-      const handing = handOver(ctx, facts, `host ${hostId} is slow (${why})`, faster);
+      const handing = transferLeader(ctx, facts, `host ${hostId} is slow (${why})`, faster);
       actions.push(...handing.actions);
       yield;
     }
@@ -45,7 +45,7 @@ export function* leaveSlowHosts(ctx: PlanContext): Sliced<readonly PlannedAction
 }
 
 /** Asks the leader to transfer its leadership to the best voter on a host that `fits`. */
-export function handOver(
+export function transferLeader(
   ctx: PlanContext,
   facts: ShardFacts,
   why: string,
@@ -55,19 +55,19 @@ export function handOver(
   if (leader === undefined) return NO_HOUSEKEEPING;
   const { hostId } = leader;
   const waitingFor = (wait: Wait): Housekeeping => ({ actions: [], doing: [], waiting: [wait] });
-  const target = successor(ctx, facts, (to) => to !== hostId && fits(to));
+  const target = chooseNextLeader(ctx, facts, (to) => to !== hostId && fits(to));
   if (target === undefined) return waitingFor({ kind: "noNextLeader", reason: why });
   if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
   const { replicaId } = target;
   const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
   ctx.memory.member(shard.shardId, replicaId).run("nextLeader");
   const request = { ctx, shard, hostId, replicaId, text, key: "lead" };
-  const action = repeated(request, { kind: "transferLeader", replicaId });
+  const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId });
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
 }
 
-export function hasSuccessor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
-  return successor(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
+export function hasNextLeader(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
+  return chooseNextLeader(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
 }
 
 /**
@@ -80,11 +80,16 @@ export function mayAwaitTransfer(ctx: PlanContext, { shard, leader }: ShardFacts
 }
 
 /** Of the live voters on healthy hosts the one chosen before, otherwise the one whose host leads the fewest shards. */
-function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): MemberFacts | undefined {
+function chooseNextLeader(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  fits: (hostId: HostId) => boolean,
+): MemberFacts | undefined {
   let best: MemberFacts | undefined;
   let bestLeaders = 0;
   for (const m of facts.voters) {
-    if (!m.live || !fits(m.hostId) || ctx.whySheds(m.hostId) !== undefined || ctx.isFull(m.hostId)) continue;
+    if (!m.live || !fits(m.hostId) || ctx.evacuationReason(m.hostId) !== undefined || ctx.isDiskFull(m.hostId))
+      continue;
     const state = ctx.host(m.hostId)?.state;
     if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
     if (ctx.memory.member(facts.shard.shardId, m.replicaId).wasRunning("nextLeader")) return m;
@@ -92,7 +97,7 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
     // All are better than a host that is taken out of use.
     const isHindered = ctx.isCold(m.hostId) || ctx.incomingLarge(m.hostId) > 0;
     const handicap = (ctx.slow.hosts.has(m.hostId) || m.unchecked ? SLOW_WEIGHT : 0) + (isHindered ? COLD_WEIGHT : 0);
-    const leaders = ctx.leaders(m.hostId) + handicap;
+    const leaders = ctx.leaderCount(m.hostId) + handicap;
     if (best !== undefined && leaders >= bestLeaders) continue;
     best = m;
     bestLeaders = leaders;

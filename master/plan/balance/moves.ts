@@ -1,14 +1,14 @@
 /** Shared by balancing and relief: which hosts and shards may take part in a move, and the move itself. */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
+import { openMove } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
-import { openMove } from "../orders/replica-move.js";
 import { compareRanks, matesOf, spreadCost, whyNot } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import { commit } from "../repair/host-requests.js";
 import { guardStep } from "../repair/quorum-guard.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "../shard-status.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 /** Hosts that may hold replicas. */
@@ -45,7 +45,7 @@ export function movedLately(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
 }
 
 /** Facts of a shard that is healthy and has no open operation; otherwise undefined. */
-export function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+export function factsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
   if (ctx.heldBack(shard) !== undefined) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
@@ -57,35 +57,35 @@ export function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | unde
 }
 
 interface Move {
-  readonly victim: MemberFacts;
+  readonly oldMember: MemberFacts;
   readonly host: HostRecord;
   readonly why: string;
 }
 
 /** Opens the move, and counts it for the later decisions of this pass. */
-export function startMove(ctx: PlanContext, facts: ShardFacts, { victim, host, why }: Move): PlannedAction {
-  const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
-  ctx.noteNewMove(victim.hostId, host.hostId, command.shardId);
+export function startMove(ctx: PlanContext, facts: ShardFacts, { oldMember, host, why }: Move): PlannedAction {
+  const command = openMove(facts, { oldMember, host, why, atMs: ctx.view.wallClockMs });
+  ctx.noteNewMove(oldMember.hostId, host.hostId, command.shardId);
   ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });
   return commit(command.shardId, command, command.reason);
 }
 
 /** True if the host has room for the member within the mark of optional moves, and the spread gets no worse. */
-export function mayGo(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: HostRecord): boolean {
+export function mayGo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const { spec, shardId } = facts.shard;
-  const about = { spec, role: victim.role, staying: stayingHosts(facts, victim) };
+  const about = { spec, role: oldMember.role, staying: stayingHosts(facts, oldMember) };
   const taken = hostsHolding(ctx, facts);
-  if (victim.role === "nonVoting" && !fillsSameSlots(ctx, spec, victim.hostId, to)) return false;
+  if (oldMember.role === "nonVoting" && !fillsSameSlots(ctx, spec, oldMember.hostId, to)) return false;
   if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !== undefined)
     return false;
-  return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, victim.hostId)) <= 0;
+  return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0;
 }
 
 /** Like `mayGo`, but even load is also no reason to join a non-voting member on its machine. A full host is one. */
-export function mayBalance(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, to: HostRecord): boolean {
-  const from = ctx.view.db.hosts.get(victim.hostId);
-  if (from === undefined || !mayGo(ctx, facts, victim, to)) return false;
-  const others = facts.members.filter((m) => m !== victim).map((m) => m.hostId);
+export function mayBalance(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
+  const from = ctx.view.db.hosts.get(oldMember.hostId);
+  if (from === undefined || !mayGo(ctx, facts, oldMember, to)) return false;
+  const others = facts.members.filter((m) => m !== oldMember).map((m) => m.hostId);
   return matesOf(ctx, to, others) <= matesOf(ctx, from, others);
 }
 

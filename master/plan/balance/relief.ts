@@ -12,7 +12,7 @@ import type { PlanContext } from "../context.js";
 import { RESOURCES, type Resource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
 import type { ReliefObstacle } from "../waits.js";
-import { inUse, type Moved, mayGo, movedLately, settled, startMove } from "./moves.js";
+import { factsIfMovable, inUse, type Moved, mayGo, movedLately, startMove } from "./moves.js";
 
 /** Only the hosts with the most room are tried. */
 const TARGETS_MAX = 64;
@@ -30,7 +30,7 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Re
   const relief: Relief = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
     for (const resource of RESOURCES) {
-      if (!ctx.room.isAbove(hostId, resource, "relief")) continue;
+      if (!ctx.capacity.isAbove(hostId, resource, "relief")) continue;
       if (ctx.steadyDataSet(hostId) === undefined || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
       if (why.length > 0) relief.unrelieved.set(hostId, why);
@@ -42,7 +42,7 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Re
 /** A copy, a split and a snapshot take more room for a while than they keep. A host that is full cannot wait for that. */
 function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;
-  if (ctx.room.comingBytes(hostId, resource) > 0) return true;
+  if (ctx.capacity.comingBytes(hostId, resource) > 0) return true;
   return !ctx.memory.host(hostId).hasLasted(`${resource.name}Short`, ctx.view.config.timing.suspectMs);
 }
 
@@ -63,15 +63,15 @@ function* unload(
   resource: Resource,
   actions: PlannedAction[],
 ): Sliced<ReliefObstacle[]> {
-  const { room } = ctx;
-  const targets = inUse(ctx).filter(({ hostId }) => !room.isAbove(hostId, resource, "balance"));
+  const { capacity } = ctx;
+  const targets = inUse(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
-  targets.sort((a, b) => room.freeBytes(b.hostId, resource) - room.freeBytes(a.hostId, resource) || 0);
+  targets.sort((a, b) => capacity.freeBytes(b.hostId, resource) - capacity.freeBytes(a.hostId, resource) || 0);
   const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: movedLately(ctx) };
-  const held = [...ctx.view.image.shardsOn(from)]
+  const held = [...ctx.view.reports.shardsOn(from)]
     .map((shardId) => ({
       shardId,
-      bytes: room.freedBytes(from, resource, shardId),
+      bytes: capacity.freedBytes(from, resource, shardId),
       leaves: leaves(ctx, from, shardId),
     }))
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
@@ -79,7 +79,7 @@ function* unload(
   const obstacles = new Map<string, ReliefObstacle>();
   for (const { shardId, bytes } of held.filter((one) => one.bytes > 0 && !one.leaves)) {
     yield;
-    if (!room.isAbove(from, resource, "relief", freedBytes)) break;
+    if (!capacity.isAbove(from, resource, "relief", freedBytes)) break;
     const move = moveAway(unloading, shardId);
     // Many shards have the same obstacle.
     if ("obstacle" in move) obstacles.set(JSON.stringify(move.obstacle), move.obstacle);
@@ -118,12 +118,12 @@ function moveAway(
   const by = ctx.heldBack(shard);
   if (by !== undefined) return { obstacle: { kind: "heldBack", by } };
   if (recent.get(shardId)?.hot === true) return { obstacle: { kind: "movedLately" } };
-  const facts = settled(ctx, shard);
-  const victim = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
-  if (facts === undefined || victim === undefined) return { obstacle: { kind: "notSettled" } };
+  const facts = factsIfMovable(ctx, shard);
+  const oldMember = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
+  if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };
   const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
   if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
-  const host = free.find((to) => mayGo(ctx, facts, victim, to));
+  const host = free.find((to) => mayGo(ctx, facts, oldMember, to));
   if (host === undefined) return { obstacle: { kind: "noPlace" } };
-  return startMove(ctx, facts, { victim, host, why: `its ${resource.name} is nearly full` });
+  return startMove(ctx, facts, { oldMember, host, why: `its ${resource.name} is nearly full` });
 }

@@ -89,9 +89,9 @@ function middleOf(values: readonly number[], least: number): number {
 }
 
 /** True if the host is known to be faster than the slow one in all measurements. */
-export function isFaster({ image }: PlanView, hostId: HostId, than: HostId): boolean {
-  const load = image.report(hostId)?.load;
-  const slow = image.report(than)?.load;
+export function isFaster({ reports }: PlanView, hostId: HostId, than: HostId): boolean {
+  const load = reports.of(hostId)?.load;
+  const slow = reports.of(than)?.load;
   if (load === undefined || slow === undefined) return false;
   return PACES.every(({ of }) => 2 * load[of] <= slow[of] || load[of] < FLOOR_MS) && load.diskWriteMs > 0;
 }

@@ -11,7 +11,7 @@
  *   leader=zone=a    prefers a leader on a host that matches.
  *   balance=off      balancing moves neither replicas nor leaders, because a program of the operator's does. Repairs
  *                    and drains go on.
- *   balance=planner  the same, and the operator's planner module decides (orders/planner-moves.ts).
+ *   balance=planner  the same, and the operator's planner module decides (admin/planner-moves.ts).
  *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
@@ -34,7 +34,7 @@ export interface GroupRule {
   readonly filters: readonly HostFilter[];
 }
 
-type Balance = "on" | "off" | "planner";
+type BalanceResult = "on" | "off" | "planner";
 
 export interface PlacementRules {
   readonly vary: readonly VaryRule[];
@@ -46,7 +46,7 @@ export interface PlacementRules {
   /** Undefined: every voter may lead. */
   readonly leader: readonly HostFilter[] | undefined;
   /** "on" without a rule `balance`. */
-  readonly balance: Balance;
+  readonly balance: BalanceResult;
 }
 
 const GROUP = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
@@ -67,7 +67,7 @@ export function parseRules(texts: readonly string[]): Parsed {
     groups: [] as GroupRule[],
     cover: [] as (readonly HostFilter[])[],
     leader: undefined as readonly HostFilter[] | undefined,
-    balance: "on" as Balance,
+    balance: "on" as BalanceResult,
   };
   const problems: string[] = [];
   for (const text of texts) {
@@ -84,7 +84,7 @@ interface Building {
   groups: GroupRule[];
   cover: (readonly HostFilter[])[];
   leader: readonly HostFilter[] | undefined;
-  balance: Balance;
+  balance: BalanceResult;
 }
 
 function parseRule(text: string, into: Building): string | undefined {

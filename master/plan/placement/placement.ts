@@ -11,7 +11,7 @@ import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import type { HostObstacle, HostShortage, Wait } from "../waits.js";
-import type { ReaderSlot } from "./non-votings.js";
+import type { NonVoterSlot } from "./non-voter-slots.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
 import type { Mark, ResourceName } from "./resources.js";
 
@@ -28,11 +28,11 @@ export interface PlacementRequest {
   /** Rejects hosts that are at their limit of incoming repairs. */
   readonly limited: boolean;
   /** The slot that a non-voting member is to fill; undefined = any host. */
-  readonly slot?: ReaderSlot | undefined;
+  readonly slot?: NonVoterSlot | undefined;
   /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
   readonly acceptsAbsent?: boolean;
   /** The shard is at full strength, so it waits for a better spread however long that takes. */
-  readonly isPatient?: boolean;
+  readonly waitsForBetterSpread?: boolean;
   /** The shard lacks a sound member. */
   readonly isUrgent?: boolean;
   /** How far the replica may fill its host. Default: "repair". */
@@ -90,7 +90,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
     waits: [{ kind: "noHost", rejected }],
     temporary: obstacles.some(isPassing),
     busyHosts,
-    lacks: (["disk", "heap"] as const).filter((name) => obstacles.some((obstacle) => isNoRoom(obstacle, name))),
+    lacks: (["disk", "heap"] as const).filter((name) => obstacles.some((obstacle) => isLackOfCapacity(obstacle, name))),
   };
 }
 
@@ -101,12 +101,12 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
   if (aversionTo(ctx, request, busy) > 0 || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
-  return request.isPatient === true || !ctx.finishesNoCopies(busy.hostId);
+  return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);
 }
 
 /** 0 for a host that is not avoided. The worst is the one that has just failed as the target of this shard. */
 function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): number {
-  return hostId === avoid ? 3 : ctx.copies.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
+  return hostId === avoid ? 3 : ctx.additions.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
 }
 
 /**
@@ -127,7 +127,7 @@ function placeOn({ hostId, dataSetId }: HostRecord): Placement {
   return { place: { replicaId: NEW_REPLICA, hostId, dataSetId } };
 }
 
-export function isNoRoom(obstacle: HostObstacle | undefined, resource: ResourceName): boolean {
+export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: ResourceName): boolean {
   return obstacle?.kind === "noRoom" && obstacle.name === resource;
 }
 
@@ -165,7 +165,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   const unfit = whyUnfit(ctx, host, request);
   if (unfit !== undefined) return unfit;
   const { role, shardId, mark = "repair" } = request;
-  const lack = role === "witness" || mark === "none" ? undefined : ctx.room.lackOf(host.hostId, shardId, mark);
+  const lack = role === "witness" || mark === "none" ? undefined : ctx.capacity.lackOf(host.hostId, shardId, mark);
   if (lack !== undefined) return lack.isTemporary ? { kind: "filling" } : { kind: "noRoom", name: lack.resource.name };
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return { kind: "clearing" };
@@ -260,9 +260,9 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       matesOf(ctx, host, request.taken),
-      Number(ctx.room.isLow(host.hostId, request.shardId)),
-      Number(ctx.room.lackOf(host.hostId, request.shardId, "balance") !== undefined),
-      ctx.load(host.hostId),
+      Number(ctx.capacity.isLow(host.hostId, request.shardId)),
+      Number(ctx.capacity.lackOf(host.hostId, request.shardId, "balance") !== undefined),
+      ctx.replicaCount(host.hostId),
     ];
     const order = best.length === 0 ? -1 : compareRanks(rank, bestRank);
     if (order < 0) {

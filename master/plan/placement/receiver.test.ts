@@ -5,7 +5,7 @@ import { keptFreeBytes } from "../../../shared/types/disk-state.js";
 import { drawOptions } from "../../../test/sim/system/options.js";
 import { SystemRun } from "../../../test/sim/system/seeded-run.js";
 import { showDisk } from "../../../test/sim/system/sizes.js";
-import { orderMove } from "../index.js";
+import { requestMove } from "../index.js";
 
 const MB = 1_000_000;
 
@@ -32,7 +32,7 @@ test("a copy that does not fit is given up, and is made when there is room", asy
   const move = () => {
     const order = { shardId: 1, from: system.hostIdOf(from), to: system.hostIdOf(spare.number), why: "" };
     return world.until(
-      master().store.commit(orderMove(master().loop.view() ?? assert.fail(), order).command ?? assert.fail()),
+      master().store.commit(requestMove(master().loop.view() ?? assert.fail(), order).command ?? assert.fail()),
     );
   };
   await move();
@@ -41,7 +41,11 @@ test("a copy that does not fit is given up, and is made when there is room", asy
   assert.match(failure() ?? "", /a copy of shard 1, of 10\d kB or more, does not fit/);
 
   setRoom(0.25 * MB);
-  await world.when("its data is removed", () => master().image.countOf(1) === 3 && db().operations.size === 0, 20_000);
+  await world.when(
+    "its data is removed",
+    () => master().reports.countOf(1) === 3 && db().operations.size === 0,
+    20_000,
+  );
   await move();
   await world.when("the replica has moved", () => voters().includes(spare.number), 20_000);
   assert.equal(run.result().problem, "");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
-import { HEAP, roomWarning } from "./resources.js";
+import { capacityWarning, HEAP } from "./resources.js";
 
 const GIB = 2 ** 30;
 const LOAD: HostLoad = {
@@ -19,8 +19,9 @@ test("`host list` reports a full or nearly full disk, whichever program filled i
     // The host could not measure its disk.
     [{ diskFreeBytes: 0, diskSizeBytes: 0 }, ""],
   ];
-  for (const [load, text] of cases) assert.equal(roomWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
-  assert.equal(roomWarning("disk", undefined), "");
+  for (const [load, text] of cases)
+    assert.equal(capacityWarning("disk", { ...LOAD, ...load }), text, JSON.stringify(load));
+  assert.equal(capacityWarning("disk", undefined), "");
 });
 
 test("objects that a host of 0.6 keeps encoded take four times the heap on an older host", () => {

@@ -1,6 +1,6 @@
 /**
  * The resources of a host: disks and heap. Each resource says how much of it a host uses, where its marks are, and what a replica
- * needs. room.ts does the arithmetic for all of them.
+ * needs. capacity.ts does the arithmetic for all of them.
  *
  * Invariant: the marks rise from `balance` over `relief` to `repair`. So no optional move starts a relief, and a replica
  * that relief has moved does not move back.
@@ -28,7 +28,7 @@ export interface Gauge {
   /** Freed by any replica that leaves, beside its own size. */
   readonly overheadBytes: number;
   /** The host refuses writes. */
-  readonly isFull: boolean;
+  readonly isDiskFull: boolean;
   /** For operators; empty = none. */
   readonly warning: string;
 }
@@ -58,12 +58,12 @@ const LOG_BYTES_MAX = 2 ** 30;
 function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge | undefined {
   if (sizeBytes === 0) return undefined;
   const [usedBytes, limitBytes] = [sizeBytes - freeBytes, Math.max(1, sizeBytes - keptFreeBytes(sizeBytes))];
-  const { diskFull: isFull, diskUsedBytes, replicas } = load;
+  const { diskFull: isDiskFull, diskUsedBytes, replicas } = load;
   const isHigh = usedBytes > DISK_SHARES.relief * limitBytes;
   const high = isHigh ? `disk nearly full: ${Math.floor((100 * freeBytes) / sizeBytes)} % free` : "";
-  const warning = isFull ? "disk full: only its reserve is left" : freeBytes === 0 ? "disk full" : high;
+  const warning = isDiskFull ? "disk full: only its reserve is left" : freeBytes === 0 ? "disk full" : high;
   const overheadBytes = diskUsedBytes / Math.max(1, replicas);
-  return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isFull, warning };
+  return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isDiskFull, warning };
 }
 
 export const DISK: Resource = {
@@ -98,12 +98,17 @@ const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
 export const HEAP: Resource = {
   name: "heap",
-  gaugeOf({ heapLiveBytes: usedBytes = 0, heapLimitBytes: limitBytes = 0, heapDataBytes, heapFull: isFull = false }) {
+  gaugeOf({
+    heapLiveBytes: usedBytes = 0,
+    heapLimitBytes: limitBytes = 0,
+    heapDataBytes,
+    heapFull: isDiskFull = false,
+  }) {
     if (limitBytes === 0) return undefined;
     const used = (): string => heapText(usedBytes, limitBytes);
     const high = usedBytes >= nearlyFull * limitBytes ? `heap nearly full (${used()})` : "";
-    const warning = isFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
-    return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
+    const warning = isDiskFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
+    return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isDiskFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
     // A host whose heap is mostly its application's refuses no writes, so only the end of its process is to be feared.
@@ -127,7 +132,7 @@ export function obeysHeap({ app, split }: ClusterInfo): boolean {
 }
 
 /** A warning for operators; empty = none. */
-export function roomWarning(name: ResourceName, load: HostLoad | undefined): string {
+export function capacityWarning(name: ResourceName, load: HostLoad | undefined): string {
   const warnings = RESOURCES.map((resource) => load && resource.name === name && resource.gaugeOf(load)?.warning);
   return warnings.find(Boolean) || "";
 }

@@ -55,11 +55,11 @@ test("queued shards are skipped, but stay in the status, keep their place, and t
   const queuedMs = placeOfLast() ?? assert.fail("the last shard is not queued");
   let skipped = 0;
   while (world.state.history.filter(({ kind }) => kind === "replace").length < 16) {
-    const { waiting = new Map(), shards, ailingShards, actions } = world.step();
+    const { waiting = new Map(), shards, unhealthyShards, actions } = world.step();
     const ages = [...waiting.values()].map(({ checkedMs }) => world.view().detector.effectiveMs - checkedMs);
     skipped = Math.max(skipped, ages.filter((ageMs) => ageMs > 0).length);
     assert.ok(Math.max(...ages) < TIMING.reportIntervalMs);
-    assert.equal(ailingShards, shards.filter(({ health }) => health !== "healthy").length);
+    assert.equal(unhealthyShards, shards.filter(({ health }) => health !== "healthy").length);
     assert.equal(placeOfLast(), queuedMs);
     const ended = actions.filter((action) => action.kind === "commit" && action.command.kind === "finishOperation");
     assert.equal(world.state.operations.size + ended.length, DEFAULT_LIMITS.repairsPerHostMax);

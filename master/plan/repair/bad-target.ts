@@ -8,9 +8,9 @@ import { spanText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { type ReaderSlot, readersOf } from "../placement/non-votings.js";
+import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
 import { placeReplica } from "../placement/placement.js";
-import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import { crashedBy } from "./crash-spread.js";
 
 /** The note with which the operation fails; undefined = it keeps its target. */
@@ -63,12 +63,12 @@ function hasOtherHost(
     limited: false,
     isUrgent: true,
   });
-  return "place" in placement && !(excludeFailedTargets && ctx.copies.badTargets.has(placement.place.hostId));
+  return "place" in placement && !(excludeFailedTargets && ctx.additions.badTargets.has(placement.place.hostId));
 }
 
 /** The slot that the new non-voting member would leave empty. */
-function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): ReaderSlot | undefined {
+function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): NonVoterSlot | undefined {
   const nonVotings = new Map(membership.nonVotings);
   nonVotings.delete(targetOf(operation, "join")?.replicaId ?? 0);
-  return readersOf(ctx, shard, { ...membership, nonVotings }).missing[0];
+  return matchNonVoterSlots(ctx, shard, { ...membership, nonVotings }).missing[0];
 }

@@ -9,9 +9,9 @@ test("a copy that takes long is not given up as long as it makes progress", () =
   const world = World.ready(4, [{}]);
   world.run(10_000);
   const members = new Set(world.shards.get(1)?.membership.voters.values());
-  const newcomer = world.host([1, 2, 3, 4].find((i) => !members.has(`h${i}`)) ?? 0);
+  const newMember = world.host([1, 2, 3, 4].find((i) => !members.has(`h${i}`)) ?? 0);
   world.kill([1, 2, 3, 4].find((i) => members.has(`h${i}`)) ?? 0);
-  const replica = () => [...(newcomer.replicas.get(1)?.values() ?? [])][0];
+  const replica = () => [...(newMember.replicas.get(1)?.values() ?? [])][0];
   assert.ok(world.runUntil(() => replica() !== undefined, 60_000));
   const added = replica();
   assert.ok(added !== undefined);

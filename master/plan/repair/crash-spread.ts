@@ -7,8 +7,8 @@
 import type { HostId } from "../../../shared/types/ids.js";
 import { targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-status.js";
-import type { Copy } from "./copies.js";
+import type { ShardFacts } from "../shard-facts.js";
+import type { ReplicaAddition } from "./replica-additions.js";
 
 /** The hosts whose crashes the shard is blamed for; empty if it is not blamed. */
 export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
@@ -24,7 +24,7 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
   // Once no voter is on a host that crashes or is dead, the cause is gone, or the crashes had another one.
   if (!hosts.some((hostId) => crashes(hostId) || ctx.host(hostId)?.fresh !== true)) return [];
   const crashed = new Set<HostId>();
-  for (const copy of ctx.copies.of(shard.shardId).filter((one) => isFollowed(ctx, one))) {
+  for (const copy of ctx.additions.of(shard.shardId).filter((one) => isFollowed(ctx, one))) {
     const from = targetOf(copy.operation, "remove")?.hostId ?? "";
     if (ctx.nowMs - (ctx.host(from)?.crashingSinceMs ?? ctx.nowMs) > copy.ageMs) crashed.add(from);
     crashed.add(copy.to);
@@ -36,7 +36,7 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
  * True if the target entered a crash loop during the copy or soon after it, or died before its replica had caught up. A
  * later death says nothing about the shard: preemptible machines die one after another. A copy that never began is harmless.
  */
-function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Copy): boolean {
+function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);
   const { downMs, reportIntervalMs } = ctx.view.config.timing;
   if (host === undefined || operation.step < operation.steps.findIndex(({ kind }) => kind === "join")) return false;

@@ -8,7 +8,7 @@ import { isChosen } from "../../../test/kit/volume.js";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type ShardSpec, targetOf } from "../../db/index.js";
-import { explainShard, orderRestore, shardLoss } from "../index.js";
+import { explainShard, planRestore, shardLoss } from "../index.js";
 import { stepsFor } from "./repair.js";
 
 const numberOf = (hostId = ""): number => Number(hostId.slice(1));
@@ -51,7 +51,7 @@ function recover(world: World): void {
 }
 
 function restore(world: World): void {
-  for (const command of orderRestore(world.view(), { shardId: 1, from: "/b", why: "" }).commands) world.commit(command);
+  for (const command of planRestore(world.view(), { shardId: 1, from: "/b", why: "" }).commands) world.commit(command);
 }
 
 interface Kind {

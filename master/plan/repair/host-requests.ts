@@ -23,7 +23,7 @@ export interface HostRequestSpec {
 
 /** Undefined if the host has not reported, or has reached its limit of requests in this pass. */
 export function requestTo(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
-  const report = ctx.view.image.report(wanted.hostId);
+  const report = ctx.view.reports.of(wanted.hostId);
   if (report === undefined || !ctx.takeRequest(wanted.hostId)) return undefined;
   const request: HostRequest = {
     requestId: wanted.requestId,

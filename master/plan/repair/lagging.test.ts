@@ -47,7 +47,7 @@ test("a host that reports while its leader misses it stays named between two gap
   world.run(2 * TIMING.suspectMs);
   heardMs.set = Map.prototype.set;
   world.run(2_000);
-  assert.deepEqual([world.lastPlan?.ailingShards, [...explainUnreached(world.view()).keys()]], [0, [hostId]]);
+  assert.deepEqual([world.lastPlan?.unhealthyShards, [...explainUnreached(world.view()).keys()]], [0, [hostId]]);
   world.run(CONFIG.coolMs);
   assert.equal(explainUnreached(world.view()).size, 0);
 });

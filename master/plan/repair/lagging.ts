@@ -5,7 +5,7 @@
 import { durationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-status.js";
+import type { ShardFacts } from "../shard-facts.js";
 
 /** An unreached host is named for this long afterwards, because its members come and go with each new connection. */
 const NAMED_MS_MAX = 120_000;
@@ -31,7 +31,7 @@ export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts):
     if (live || trouble !== undefined || (condition !== "running" && condition !== "unconfirmed")) continue;
     const progress = leader?.info.progress.find((member) => member.replicaId === replicaId);
     const host = ctx.host(hostId);
-    if (leader === undefined || progress === undefined || host?.state !== "Up" || ctx.isFull(hostId)) continue;
+    if (leader === undefined || progress === undefined || host?.state !== "Up" || ctx.isDiskFull(hostId)) continue;
     // A silence that began before the host was up says nothing about its network.
     const isSilent = progress.silentMs > memberSilentMs && ctx.nowMs - host.sinceMs > 2 * memberSilentMs;
     const isStalled = tracked !== undefined && ctx.nowMs - tracked.movedMs >= 2 * memberSilentMs;

@@ -9,9 +9,9 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { handOver, hasSuccessor, mayAwaitTransfer } from "../balance/leader-transfers.js";
+import { hasNextLeader, mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { isExpendable, type MemberFacts, type ShardFacts } from "../shard-status.js";
+import { isExpendable, type MemberFacts, type ShardFacts } from "../shard-facts.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 import { whyBadTarget } from "./bad-target.js";
@@ -126,13 +126,13 @@ function memberOf(facts: ShardFacts, place: ReplicaPlace): MemberFacts | undefin
 /** Why the operation must end now; undefined = it continues. Checked in every pass. */
 function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const { facts, operation } = running;
-  const newcomer = targetOf(operation, "join");
-  const victim = targetOf(operation, "remove");
-  if (newcomer === undefined) return whyNotRemove(running, victim);
-  const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newcomer.replicaId);
-  if (promoted) return whyEndAfterPromotion(running, newcomer, victim);
-  if (facts.membership.removed.has(newcomer.replicaId)) return { state: "failed", note: "the new member was removed" };
-  const unfit = newcomerUnfit(running, newcomer);
+  const newMember = targetOf(operation, "join");
+  const oldMember = targetOf(operation, "remove");
+  if (newMember === undefined) return whyNotRemove(running, oldMember);
+  const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newMember.replicaId);
+  if (promoted) return whyEndAfterPromotion(running, newMember, oldMember);
+  if (facts.membership.removed.has(newMember.replicaId)) return { state: "failed", note: "the new member was removed" };
+  const unfit = newcomerUnfit(running, newMember);
   if (unfit !== undefined) return unfit;
   if (isLedByDiverged(running.ctx, facts)) {
     return { state: "failed", note: "it may be a copy of a replica whose state differs" };
@@ -140,11 +140,11 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
   if (operation.kind === "makeUp" && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "the shard has enough voters now" };
   }
-  const trouble = operation.kind === "addNonVoting" ? undefined : inTrouble(facts, newcomer, victim);
+  const trouble = operation.kind === "addNonVoting" ? undefined : cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined) return trouble;
-  if (operation.kind === "move") return whyNotMove(running, victim);
-  if (operation.kind === "addWitness") return whyNotWitness(facts, newcomer, victim);
-  const back = victim === undefined ? undefined : memberOf(facts, victim);
+  if (operation.kind === "move") return whyNotMove(running, oldMember);
+  if (operation.kind === "addWitness") return whyNotWitness(facts, newMember, oldMember);
+  const back = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
@@ -161,25 +161,25 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
  * the copied data is used for the next one. An operation that has removed its old voter or added its witness is
  * completed.
  */
-function inTrouble(
+function cancelForLostVoter(
   facts: ShardFacts,
-  newcomer: ReplicaPlace,
-  victim: ReplicaPlace | undefined,
+  newMember: ReplicaPlace,
+  oldMember: ReplicaPlace | undefined,
 ): OperationEnd | undefined {
-  if (facts.membership.witnesses.has(newcomer.replicaId)) return undefined;
-  const old = victim === undefined ? undefined : memberOf(facts, victim);
+  if (facts.membership.witnesses.has(newMember.replicaId)) return undefined;
+  const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (old?.role === "voter" && old.lost) return undefined;
-  if (victim !== undefined && old === undefined && !promotionRaisesQuorum(facts)) return undefined;
-  const other = lostVoting(facts).find((m) => m.replicaId !== newcomer.replicaId && m !== old);
+  if (oldMember !== undefined && old === undefined && !promotionRaisesQuorum(facts)) return undefined;
+  const other = lostVoting(facts).find((m) => m.replicaId !== newMember.replicaId && m !== old);
   if (other === undefined) return undefined;
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
 
 function whyNotMove(
   { facts, operation }: RunningOperation,
-  victim: ReplicaPlace | undefined,
+  oldMember: ReplicaPlace | undefined,
 ): OperationEnd | undefined {
-  const old = victim === undefined ? undefined : memberOf(facts, victim);
+  const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
   // and must not be canceled.
@@ -198,26 +198,26 @@ function whyNotMove(
 
 function whyNotWitness(
   facts: ShardFacts,
-  newcomer: ReplicaPlace,
-  victim: ReplicaPlace | undefined,
+  newMember: ReplicaPlace,
+  oldMember: ReplicaPlace | undefined,
 ): OperationEnd | undefined {
-  if (facts.membership.witnesses.has(newcomer.replicaId)) return undefined;
-  const old = victim === undefined ? undefined : memberOf(facts, victim);
+  if (facts.membership.witnesses.has(newMember.replicaId)) return undefined;
+  const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   const others = facts.witnesses.filter((m) => m !== old).length;
   return others < facts.shard.spec.witnesses
     ? undefined
     : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
-function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): OperationEnd | undefined {
+function newcomerUnfit(running: RunningOperation, newMember: ReplicaPlace): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
-  const host = ctx.view.db.hosts.get(newcomer.hostId);
-  const member = memberOf(facts, newcomer);
+  const host = ctx.view.db.hosts.get(newMember.hostId);
+  const member = memberOf(facts, newMember);
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
-  const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newcomer);
+  const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newMember);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
   // The addition that a canceled operation requested may have taken effect after this host was chosen.
-  const other = member === undefined && facts.members.find(({ hostId }) => hostId === newcomer.hostId);
+  const other = member === undefined && facts.members.find(({ hostId }) => hostId === newMember.hostId);
   if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
   if (member?.trouble !== undefined && member.leaving) {
@@ -234,32 +234,32 @@ function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): Opera
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
-  newcomer: ReplicaPlace,
-  victim: ReplicaPlace | undefined,
+  newMember: ReplicaPlace,
+  oldMember: ReplicaPlace | undefined,
 ): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
-  const old = victim === undefined ? undefined : memberOf(facts, victim);
+  const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (old === undefined) return undefined;
-  const trouble = inTrouble(facts, newcomer, victim);
+  const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
-  const added = memberOf(facts, newcomer);
+  const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  const mayRecover = !added.lost && added.unsound === undefined && whyHostLost(ctx, newcomer) === undefined;
+  const mayRecover = !added.lost && added.unsound === undefined && whyHostLost(ctx, newMember) === undefined;
   if ((operation.kind === "move" || old.leaving) && mayRecover) return checkStepTimeout(ctx, operation, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
 function whyNotRemove(
   { facts, operation }: RunningOperation,
-  victim: ReplicaPlace | undefined,
+  oldMember: ReplicaPlace | undefined,
 ): OperationEnd | undefined {
-  const member = victim === undefined ? undefined : memberOf(facts, victim);
+  const member = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (member === undefined || operation.step > 0) return undefined;
   const { spec, failure } = facts.shard;
   const mustGo = member.lost || member.leaving || member.replicaId === failure?.replicaId;
   if (member.role === "nonVoting") {
-    const surplus = facts.readers.surplus.includes(member.replicaId);
+    const surplus = facts.nonVoterSlots.surplus.includes(member.replicaId);
     return mustGo || surplus ? undefined : { state: "canceled", note: "the member is needed again" };
   }
   if (member.role === "witness") {
@@ -318,7 +318,7 @@ function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId
   const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeRemoval")) return undefined;
-  const { actions } = handOver(ctx, facts, `replica ${replicaId} is being removed`);
+  const { actions } = transferLeader(ctx, facts, `replica ${replicaId} is being removed`);
   return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
 }
 
@@ -328,13 +328,13 @@ function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId
  */
 function handOverBeforeCopy({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
-  const why = ctx.whySheds(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
+  const why = ctx.evacuationReason(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
   const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
-  if (!hasSuccessor(ctx, facts, fits)) return undefined;
+  if (!hasNextLeader(ctx, facts, fits)) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeCopy")) return undefined;
   // `leaderMoves` transfers all leaderships of a host that is taken out of use.
-  const actions = why === "slow" ? handOver(ctx, facts, `host ${from} is slow`, fits).actions : [];
+  const actions = why === "slow" ? transferLeader(ctx, facts, `host ${from} is slow`, fits).actions : [];
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
@@ -353,15 +353,15 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outco
   if ((timers.keep("firstSender") ?? term) !== term) return undefined;
   timers.run("firstSender", term);
   const fits = (): boolean => true;
-  if (!hasSuccessor(ctx, facts, fits) || !mayAwaitTransfer(ctx, facts, "otherSender")) return undefined;
-  const { actions } = handOver(ctx, facts, "members do not get their data from this leader", fits);
+  if (!hasNextLeader(ctx, facts, fits) || !mayAwaitTransfer(ctx, facts, "otherSender")) return undefined;
+  const { actions } = transferLeader(ctx, facts, "members do not get their data from this leader", fits);
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
 function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { ctx, facts, doing } = running;
   if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
-  const stored = ctx.view.image.dataOn(target.hostId, facts.shard.shardId);
+  const stored = ctx.view.reports.dataOn(target.hostId, facts.shard.shardId);
   if (stored === undefined) return waiting(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
   if (stored.includes(target.replicaId))

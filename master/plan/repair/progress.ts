@@ -13,9 +13,9 @@ import { followsClosely } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { standsStill } from "../member-condition.js";
+import { makesNoProgress } from "../member-condition.js";
 import type { ProgressRecord } from "../memory.js";
-import { copyWeight } from "./copy-weight.js";
+import { transferWeight } from "./transfer-weight.js";
 
 /** A copy is far slower than others at this factor. */
 const FAR = 10;
@@ -47,7 +47,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const reported = reportOf(follower);
   const { match = 0, copy } = reported ?? {};
   // While an operation is paused, its new member may not even have been started.
-  const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || standsStill(leader.info);
+  const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || makesNoProgress(leader.info);
   const isSuspended = follower.step !== undefined && isPaused;
   const known = ctx.memory.lastProgress(shard.shardId, replicaId);
   const last = known?.term === term && known.isSuspended === isSuspended ? known : undefined;
@@ -130,7 +130,7 @@ function keepsUp(
 /** False while an unchanged position has a known cause. A restore reports no progress; if it fails, it reports a fault. */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
-  return ctx.host(hostId)?.state === "Up" && !ctx.isFull(hostId);
+  return ctx.host(hostId)?.state === "Up" && !ctx.isDiskFull(hostId);
 }
 
 /** Returns undefined while the member advances well enough. */
@@ -164,41 +164,43 @@ export function checkProgress(
 
 /** A host sends and receives only a few snapshots at a time. The copies that hold the places are measured themselves. */
 function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolean {
-  const others = ctx.copies.streams.filter(({ shardId }) => shardId !== shard.shardId);
+  const others = ctx.additions.streams.filter(({ shardId }) => shardId !== shard.shardId);
   if (others.some(({ from, to }) => from === leader.hostId && to !== hostId)) return true;
   return others.some(({ to }) => to === hostId) && FAR * speedTo(ctx, hostId) >= speedElsewhere(ctx, hostId);
 }
 
 /** Hundreds of small copies queue for one host, and end too quickly to appear in reports. Their completions show progress. */
 function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
-  const sinceDoneMs = ctx.copies.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
-  return sinceDoneMs <= ctx.view.config.timing.suspectMs && copyWeight(ctx.view, shard.shardId) < 1;
+  const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
+  return sinceDoneMs <= ctx.view.config.timing.suspectMs && transferWeight(ctx.view, shard.shardId) < 1;
 }
 
 /** True if the sender is known to be slow, or is as slow to two other hosts. */
 function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytesPerSecond: number): boolean {
   if (ctx.slow.hosts.has(leader.hostId)) return true;
-  const others = ctx.copies.streams.filter(({ from, to }) => from === leader.hostId && to !== hostId);
+  const others = ctx.additions.streams.filter(({ from, to }) => from === leader.hostId && to !== hostId);
   const isSlow = others.every(({ bytesPerSecond }) => bytesPerSecond < belowBytesPerSecond);
   return isSlow && new Set(others.map(({ to }) => to)).size > 1;
 }
 
 /** The speed at which the host is known to receive: that of its running copies together, or of a finished one. */
 function speedTo(ctx: PlanContext, hostId: HostId): number {
-  const running = ctx.copies.streams.reduce(
+  const running = ctx.additions.streams.reduce(
     (sum, { to, bytesPerSecond }) => sum + (to === hostId ? bytesPerSecond : 0),
     0,
   );
   return Math.max(
     running,
-    ...ctx.copies.samples.flatMap(({ to, bytesPerSecond }) => (to === hostId ? bytesPerSecond : [])),
+    ...ctx.additions.samples.flatMap(({ to, bytesPerSecond }) => (to === hostId ? bytesPerSecond : [])),
   );
 }
 
 /** The best speed of copies to other hosts. Short ones prove only that a host is at least that fast. */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
-  const samples = ctx.copies.samples.filter(({ to }) => to !== hostId);
-  const speeds = [...samples, ...ctx.copies.streams.filter(({ to }) => to !== hostId)].map((one) => one.bytesPerSecond);
+  const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);
+  const speeds = [...samples, ...ctx.additions.streams.filter(({ to }) => to !== hostId)].map(
+    (one) => one.bytesPerSecond,
+  );
   if (!samples.some(({ tookMs }) => tookMs >= ctx.view.config.progressMs)) speeds.push(ASSUMED_BYTES_PER_SECOND);
   return Math.min(Math.max(...speeds), ctx.view.db.snapshotRate || Number.POSITIVE_INFINITY);
 }

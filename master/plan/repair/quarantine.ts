@@ -5,10 +5,10 @@
  * wrong state.
  */
 
-import { handOver, mayAwaitTransfer } from "../balance/leader-transfers.js";
+import { mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { type Housekeeping, NO_HOUSEKEEPING, repeated } from "../housekeeping.js";
-import type { ShardFacts } from "../shard-status.js";
+import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { Wait } from "../waits.js";
 
 /** True if the leader's state differs from the majority's, so that nothing may be copied from it. */
@@ -23,7 +23,7 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
   const doing: string[] = [];
   const waiting: Wait[] = [];
   for (const { replicaId, hostId, condition, role } of facts.members) {
-    const runs = ctx.current.has(hostId) && ctx.view.image.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
+    const runs = ctx.current.has(hostId) && ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
     if (condition !== "diverged" || !runs) continue;
     const name = `replica ${replicaId} on ${hostId}, whose state differs`;
     if (role !== "nonVoting" && facts.margin < 0) {
@@ -32,13 +32,16 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
     }
     const leads = leader?.info.replicaId === replicaId;
     if (leads && mayAwaitTransfer(ctx, facts, "diverged")) {
-      const handing = handOver(ctx, facts, name);
+      const handing = transferLeader(ctx, facts, name);
       actions.push(...handing.actions);
       doing.push(...handing.doing);
       if (handing.actions.length > 0) continue;
     }
     const text = `stopping ${name}`;
-    const action = repeated({ ctx, shard, hostId, replicaId, text, key: "diverged" }, { kind: "stop", replicaId });
+    const action = buildRetriedRequest(
+      { ctx, shard, hostId, replicaId, text, key: "diverged" },
+      { kind: "stop", replicaId },
+    );
     if (action !== undefined) actions.push(action);
     doing.push(text);
   }

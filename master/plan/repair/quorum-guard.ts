@@ -5,8 +5,8 @@
  * decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import { standsStill } from "../member-condition.js";
-import type { ShardFacts } from "../shard-status.js";
+import { makesNoProgress } from "../member-condition.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { GuardObstacle, GuardWait } from "../waits.js";
 
 export type MembershipStep =
@@ -41,7 +41,7 @@ function obstacleOf(facts: ShardFacts, step: MembershipStep): GuardObstacle | un
       voters -= 1;
       if (member.live) live -= 1;
     }
-    if (!facts.voters.some((m) => m.live && !standsStill(m) && m.replicaId !== step.replicaId))
+    if (!facts.voters.some((m) => m.live && !makesNoProgress(m) && m.replicaId !== step.replicaId))
       return { kind: "noLiveVoter" };
   }
   const quorum = Math.floor(voters / 2) + 1;

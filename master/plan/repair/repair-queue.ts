@@ -108,7 +108,7 @@ function openWanted(
   const joins = built.steps.find((s) => s.kind === "join")?.targets[0];
   if (joins !== undefined) {
     ctx.noteIncoming(joins.hostId, shardId);
-    ctx.noteCopy({ shardId, kind: built.kind }, joins.hostId);
+    ctx.countSnapshotTransfer({ shardId, kind: built.kind }, joins.hostId);
   }
   setStatus({ doing: `opening ${built.kind}: ${reason}` });
   const { lineage, configChangeIndex: cci } = facts.membership;

@@ -5,7 +5,7 @@
  *
  * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
  * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
- * data is not copied again. A lost or unsound voter is replaced by another non-voting member if possible (`standIn`).
+ * data is not copied again. A lost or unsound voter is replaced by another non-voting member if possible (`chooseNonVoterToPromote`).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
@@ -20,7 +20,7 @@ import {
   spreadCost,
   whyUnfit,
 } from "../placement/placement.js";
-import { hostsHolding, isExpendable, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-status.js";
+import { hostsHolding, isExpendable, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import { finding, NO_WAITS, type Wait } from "../waits.js";
 import { canTakeItsPlace } from "./bad-target.js";
 import { crashedBy } from "./crash-spread.js";
@@ -49,7 +49,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   if (first?.role === "witness") return removing(facts, first, `lost witness ${describe(first)}`);
   if (first !== undefined && voters.length > spec.voters) return removing(facts, first, `lost ${describe(first)}`);
   if (first !== undefined)
-    return adding(ctx, facts, { kind: "replace", reason: `lost ${describe(first)}`, victim: first });
+    return adding(ctx, facts, { kind: "replace", reason: `lost ${describe(first)}`, oldMember: first });
   if (voters.length < spec.voters) {
     return adding(ctx, facts, { kind: "makeUp", reason: `${voters.length} of ${spec.voters} voters` });
   }
@@ -57,7 +57,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   if (leaving !== undefined && voters.length > spec.voters)
     return removing(facts, leaving, `leaving ${describe(leaving)}`);
   if (leaving !== undefined)
-    return adding(ctx, facts, { kind: "replace", reason: `leaving ${describe(leaving)}`, victim: leaving });
+    return adding(ctx, facts, { kind: "replace", reason: `leaving ${describe(leaving)}`, oldMember: leaving });
   if (voters.length > spec.voters) {
     const extra = extraVoter(ctx, facts);
     const reason = `${voters.length} voters, wanted ${spec.voters}`;
@@ -66,10 +66,10 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   const witness = witnessNeed(facts);
   if (witness !== undefined) {
     return witness.remove === undefined
-      ? adding(ctx, facts, { kind: "addWitness", reason: witness.reason, victim: witness.victim })
+      ? adding(ctx, facts, { kind: "addWitness", reason: witness.reason, oldMember: witness.oldMember })
       : removing(facts, witness.remove, witness.reason);
   }
-  const { missing, wanted } = facts.readers;
+  const { missing, wanted } = facts.nonVoterSlots;
   const surplus = surplusOf(facts).at(-1);
   const what = `${nonVotings.length} non-voting members, wanted ${wanted}`;
   // A member that fits no slot is removed only after one that fits has been added.
@@ -82,7 +82,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
 }
 
 /** A non-voting member that a canceled operation left behind. It is removed even while the shard is held. */
-export function leftOver(facts: ShardFacts): Decision {
+export function removeLeftoverNonVoter(facts: ShardFacts): Decision {
   const ours = surplusOf(facts)
     .filter((m) => facts.shard.dataSets.has(m.replicaId))
     .at(-1);
@@ -92,9 +92,9 @@ export function leftOver(facts: ShardFacts): Decision {
 
 interface WitnessNeed {
   readonly reason: string;
-  /** The witness to remove. If undefined, a witness is added, and `victim` is removed afterwards. */
+  /** The witness to remove. If undefined, a witness is added, and `oldMember` is removed afterwards. */
   readonly remove?: MemberFacts;
-  readonly victim?: MemberFacts;
+  readonly oldMember?: MemberFacts;
 }
 
 /**
@@ -111,7 +111,7 @@ function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined 
   if (witnesses.length > wanted && extra !== undefined) {
     return { reason: `${witnesses.length} witnesses, wanted ${wanted}`, remove: extra };
   }
-  if (leaving !== undefined) return { reason: `leaving witness ${describe(leaving)}`, victim: leaving };
+  if (leaving !== undefined) return { reason: `leaving witness ${describe(leaving)}`, oldMember: leaving };
   if (witnesses.length < wanted) return { reason: `${witnesses.length} of ${wanted} witnesses` };
   return undefined;
 }
@@ -141,27 +141,27 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
       isUnwell(m) ? 0 : 1,
       leads,
       -crowdingOf(ctx, m.hostId, others),
-      -ctx.load(m.hostId),
+      -ctx.replicaCount(m.hostId),
       m.replicaId,
     ];
   };
   return facts.voters.toSorted((a, b) => compareRanks(rank(a), rank(b)))[0];
 }
 
-function removing(facts: ShardFacts, victim: MemberFacts, reason: string): Decision {
-  const refusal = guardStep(facts, { kind: "remove", replicaId: victim.replicaId });
-  if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: victim.replicaId } }] };
-  const steps = [step("remove", placeOf(facts, victim))];
+function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
+  const refusal = guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId });
+  if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: oldMember.replicaId } }] };
+  const steps = [step("remove", placeOf(facts, oldMember))];
   return { wantedOperation: { kind: "remove", reason, build: () => ({ kind: "remove", steps }) } };
 }
 
 interface Need {
   readonly kind: OperationKind;
   readonly reason: string;
-  readonly victim?: MemberFacts | undefined;
+  readonly oldMember?: MemberFacts | undefined;
 }
 
-function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: Need): Decision {
+function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, oldMember }: Need): Decision {
   const refusal = guardStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
   const delayed = (wait: Wait): Decision => ({ waiting: [finding("wanted", reason), wait] });
   if (refusal !== undefined) return delayed({ ...refusal, blocked: "add" });
@@ -178,31 +178,34 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
   const build: WantedOperation["build"] = () => {
     const taken = hostsHolding(ctx, facts);
     const votes = kind !== "addNonVoting" && kind !== "addWitness";
-    const isUseless = victim !== undefined && (victim.lost || victim.unsound !== undefined);
-    const adopted = votes ? (adoptable(facts) ?? (isUseless ? standIn(ctx, facts, victim) : undefined)) : undefined;
-    const old = victim && placeOf(facts, victim);
-    const removesFirst = victim?.lost === true && promotionRaisesQuorum(facts);
+    const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || oldMember.unsound !== undefined);
+    const adopted = votes
+      ? (findReusableNonVoter(facts) ??
+        (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined))
+      : undefined;
+    const old = oldMember && placeOf(facts, oldMember);
+    const removesFirst = oldMember?.lost === true && promotionRaisesQuorum(facts);
     if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old, removesFirst) };
-    const staying = stayingHosts(facts, victim);
+    const staying = stayingHosts(facts, oldMember);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
     const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying, limited: true };
-    const isPatient = victim?.live === true && !isUnwell(victim);
+    const waitsForBetterSpread = oldMember?.live === true && !isUnwell(oldMember);
     const placement = placeFirst(ctx, facts, {
       ...request,
-      isPatient,
-      isUrgent: !isPatient,
+      waitsForBetterSpread,
+      isUrgent: !waitsForBetterSpread,
       avoid: failure?.hostId ?? "",
     });
     // The only other host has just failed as a target, so that of a voter without data is the better choice.
     const isRepeated = "place" in placement && placement.place.hostId === failure?.hostId;
-    if (isRepeated && old !== undefined && canTakeItsPlace(ctx, victim) && makesRoom(facts, victim))
+    if (isRepeated && old !== undefined && canTakeItsPlace(ctx, oldMember) && canRemoveFirst(facts, oldMember))
       return { kind: "remove", steps: [step("remove", old)] };
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
-    if (!placement.temporary && victim?.trouble !== undefined && victim.trouble.kind !== "damaged") {
-      const { action, wait } = restartInPlace(ctx, facts, victim);
+    if (!placement.temporary && oldMember?.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
+      const { action, wait } = restartInPlace(ctx, facts, oldMember);
       return { ...placement, waits: [...placement.waits, wait], instead: action };
     }
-    if (placement.temporary || old === undefined || !makesRoom(facts, victim)) return placement;
+    if (placement.temporary || old === undefined || !canRemoveFirst(facts, oldMember)) return placement;
     return { kind: "remove", steps: [step("remove", old)] };
   };
   return { wantedOperation: { kind, reason, build } };
@@ -210,7 +213,7 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
 
 /** Fills the first slot for which a host is available, so that one group without hosts does not block the others. */
 function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): Placement {
-  const slots = request.role === "nonVoting" ? facts.readers.missing : [];
+  const slots = request.role === "nonVoting" ? facts.nonVoterSlots.missing : [];
   let first: Placement | undefined;
   for (const slot of slots) {
     const placement = placeReplica(ctx, { ...request, slot });
@@ -221,8 +224,8 @@ function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementReque
 }
 
 /** Non-voting members that fill no slot. */
-function surplusOf({ readers, nonVotings }: ShardFacts): readonly MemberFacts[] {
-  return nonVotings.filter((m) => readers.surplus.includes(m.replicaId));
+function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFacts[] {
+  return nonVotings.filter((m) => nonVoterSlots.surplus.includes(m.replicaId));
 }
 
 /**
@@ -230,13 +233,13 @@ function surplusOf({ readers, nonVotings }: ShardFacts): readonly MemberFacts[] 
  * can take the new replica (two members never share a host). This costs nothing, as the voter could never help a quorum
  * again. A voter on a silent host stays, because it may return with its data.
  */
-function makesRoom(facts: ShardFacts, victim: MemberFacts | undefined): boolean {
-  if (victim === undefined || !isExpendable(victim)) return false;
-  return guardStep(facts, { kind: "remove", replicaId: victim.replicaId }) === undefined;
+function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts | undefined): boolean {
+  if (oldMember === undefined || !isExpendable(oldMember)) return false;
+  return guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId }) === undefined;
 }
 
 /** A surplus non-voting member on a live host. Reusing it avoids copying the data again. */
-function adoptable(facts: ShardFacts): MemberFacts | undefined {
+function findReusableNonVoter(facts: ShardFacts): MemberFacts | undefined {
   const works = (m: MemberFacts): boolean =>
     (m.condition === "running" || m.condition === "stopped") && facts.shard.dataSets.has(m.replicaId);
   return surplusOf(facts).find(works);
@@ -246,13 +249,13 @@ function adoptable(facts: ShardFacts): MemberFacts | undefined {
 export function stepsFor(
   kind: OperationKind,
   place: ReplicaPlace,
-  victim?: ReplicaPlace,
+  oldMember?: ReplicaPlace,
   removesFirst = false,
 ): OperationStep[] {
   const kinds: StepKind[] = [kind === "addWitness" ? "addWitness" : "addNonVoting", "join", "catchUp"];
   if (kind !== "addNonVoting" && kind !== "addWitness") kinds.push("promote");
   const steps = kinds.map((k) => step(k, place));
-  if (victim !== undefined) steps.splice(removesFirst ? -1 : steps.length, 0, step("remove", victim));
+  if (oldMember !== undefined) steps.splice(removesFirst ? -1 : steps.length, 0, step("remove", oldMember));
   return steps;
 }
 
@@ -276,7 +279,11 @@ type Placed = Pick<MemberFacts, "hostId">;
  * the voters better: its successor could take that host, and no voter could move there any more. Of the others, the one
  * is chosen that shares the fewest failure domains with the remaining voters; undefined = none may vote.
  */
-export function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts): MemberFacts | undefined {
+export function chooseNonVoterToPromote(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  lost: MemberFacts,
+): MemberFacts | undefined {
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
   const request = { spec, role: "voter", staying: stayingHosts(facts, lost) } as const;
@@ -287,7 +294,7 @@ export function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts):
   if (best === undefined) return undefined;
   const isFree = ({ hostId }: Placed): boolean =>
     ctx.host(hostId)?.state === "Up" &&
-    ctx.whySheds(hostId) === undefined &&
+    ctx.evacuationReason(hostId) === undefined &&
     !facts.members.some((m) => m.hostId === hostId);
   const cost = costOf(best);
   const hasBetter = ctx.hosts.some(

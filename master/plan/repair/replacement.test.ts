@@ -84,9 +84,9 @@ for (const [spec, lost, order] of SHAPES) {
     assert.equal(swaps(calm), order);
 
     const before = shardOf(struck).membership.voters;
-    const newcomer = () => [...shardOf(struck).membership.voters].find(([id]) => !before.has(id));
-    assert.ok(struck.runUntil(() => newcomer() !== undefined, LONG_MS));
-    kill(struck, newcomer()?.[1]);
+    const newMember = () => [...shardOf(struck).membership.voters].find(([id]) => !before.has(id));
+    assert.ok(struck.runUntil(() => newMember() !== undefined, LONG_MS));
+    kill(struck, newMember()?.[1]);
     assert.ok(!struck.runUntil(() => shardOf(struck).leader === 0, 4 * TIMING.downMs), "the quorum is lost");
     settled(struck);
   });

@@ -13,7 +13,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { MemberFacts, ShardFacts } from "../shard-status.js";
+import type { MemberFacts, ShardFacts } from "../shard-facts.js";
 import type { Wait } from "../waits.js";
 import { whyNoSuccessor } from "./stalled.js";
 
@@ -32,14 +32,14 @@ export function stepToTake(
   if (current.kind !== "promote" && current.kind !== "remove") return current;
   const memberOf = (kind: StepKind) => facts.members.find((m) => m.replicaId === targetOf(operation, kind)?.replicaId);
   const stepOf = (kind: StepKind) => operation.steps.find((step) => step.kind === kind);
-  const [newcomer, old] = [memberOf("join"), memberOf("remove")];
-  if (newcomer === undefined || old === undefined) return current;
-  const promotion = newcomer.role === "nonVoting" ? stepOf("promote") : undefined;
+  const [newMember, old] = [memberOf("join"), memberOf("remove")];
+  if (newMember === undefined || old === undefined) return current;
+  const promotion = newMember.role === "nonVoting" ? stepOf("promote") : undefined;
   // Before the promotion even a lost voter stays: it may return, and is then worth more than a failed successor.
-  if (!newcomer.live && (promotion !== undefined || old.live)) {
-    return { wait: { kind: "newcomerBehind", replicaId: newcomer.replicaId } };
+  if (!newMember.live && (promotion !== undefined || old.live)) {
+    return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }
-  const early = whyNoSuccessor(newcomer, old);
+  const early = whyNoSuccessor(newMember, old);
   if (early !== undefined) return { wait: early };
   if (promotion === undefined) return current;
   if (!promotionRaisesQuorum(facts)) return promotion;
@@ -77,11 +77,11 @@ export function lostVoting({ voters, witnesses, shard }: ShardFacts): readonly M
 export function checkNotHalfReplaced(db: MasterView, operationId: number): void {
   const operation = db.operations.get(operationId);
   if (operation === undefined) return;
-  const [old, newcomer] = [targetOf(operation, "remove"), targetOf(operation, "promote")];
+  const [old, newMember] = [targetOf(operation, "remove"), targetOf(operation, "promote")];
   const shard = db.shards.get(operation.shardId);
-  if (old === undefined || newcomer === undefined || shard?.confirmed === undefined) return;
+  if (old === undefined || newMember === undefined || shard?.confirmed === undefined) return;
   const { removed, nonVotings, voters } = shard.confirmed;
-  if (!removed.has(old.replicaId) || !nonVotings.has(newcomer.replicaId) || voters.size >= shard.spec.voters) return;
-  const what = `replica ${old.replicaId} is removed, only the promotion of replica ${newcomer.replicaId} is left`;
+  if (!removed.has(old.replicaId) || !nonVotings.has(newMember.replicaId) || voters.size >= shard.spec.voters) return;
+  const what = `replica ${old.replicaId} is removed, only the promotion of replica ${newMember.replicaId} is left`;
   throw new OpError("DL_ERR_REJECTED", `operation ${operationId}: ${what}`);
 }

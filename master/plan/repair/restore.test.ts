@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { orderRestore } from "../index.js";
+import { planRestore } from "../index.js";
 
 const ORDER = { shardId: 1, from: "/backups/shard-1", why: "fire (by ann)" };
 
@@ -23,7 +23,7 @@ function burnt(): World {
 }
 
 function give(world: World): void {
-  const { commands, silentHosts } = orderRestore(world.view(), ORDER);
+  const { commands, silentHosts } = planRestore(world.view(), ORDER);
   assert.deepEqual([...silentHosts].sort(), ["h1", "h2", "h3"]);
   const acknowledged = { kind: "acknowledgeLoss", hostIds: silentHosts, acknowledged: true, reason: "" } as const;
   assert.equal(world.commit({ ...acknowledged, atMs: world.nowMs }).code, "ok");
@@ -37,7 +37,7 @@ test("one copy begins the next lineage, also if the leading master changes; then
   world.run(1_000);
   world.failover(1);
   assert.throws(
-    () => orderRestore(world.view(), ORDER),
+    () => planRestore(world.view(), ORDER),
     refuses("DL_ERR_OPERATION_OPEN", /is already restoring shard 1/),
   );
   world.lose = () => false;
@@ -70,7 +70,7 @@ test("a member with data that returns before the copy is made goes on, and the r
 test("a restore is refused while a member may have data", () => {
   const world = World.ready(4, [{}]);
   settled(world);
-  const order = () => orderRestore(world.view(), ORDER);
+  const order = () => planRestore(world.view(), ORDER);
   assert.throws(order, refuses("DL_ERR_REJECTED", /has a leader/));
   const hosts = [...(world.shards.get(1)?.membership.voters.values() ?? [])].map((hostId) => Number(hostId.slice(1)));
   for (const i of hosts.slice(0, 2)) world.kill(i);

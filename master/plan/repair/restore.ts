@@ -15,7 +15,7 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type Command, NEW_REPLICA, type Operation } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsHolding, type ShardFacts, shardFacts } from "../shard-status.js";
+import { hostsHolding, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { waitsText } from "../wait-text.js";
 import { finish, whyHostLost } from "./host-requests.js";
@@ -26,7 +26,7 @@ import { lossOf } from "./survivors.js";
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
 export const SOURCE = /^\/\S{1,299}$/;
 
-export interface RestoreOrder {
+export interface RestoreSpec {
   readonly hostId: HostId;
   /** Commands that end the operation waiting for the lost leader, if there is one, and open the restore. */
   readonly commands: readonly Command[];
@@ -49,7 +49,7 @@ export interface RestoreInput {
  * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED if a member with data exists,
  * DL_ERR_UNSAFE if a silent one runs, DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
  */
-export function orderRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreOrder {
+export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreSpec {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone || shard.confirmed === undefined) {
@@ -92,7 +92,7 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
     hostId: place.hostId,
     commands: [...ended, open],
     silentHosts,
-    warnings: ctx.room.warnings(place.hostId, shardId),
+    warnings: ctx.capacity.warnings(place.hostId, shardId),
   };
 }
 
@@ -120,7 +120,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
-  const info = ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId);
+  const info = ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
     return acting(finish(ctx, operation, "failed", `${PHRASES.copyGivenUp}${lost}; restore again`), doing);

@@ -84,13 +84,13 @@ function readiness(
   if (host?.state === "Refused") return { ready: "unable", state: { kind: "hostRefused" } };
   if (!ctx.current.has(place.hostId))
     return { ready: "waiting", state: { kind: "hostSilent", state: host?.state ?? "Unknown" } };
-  const info = ctx.view.image.replicaOn(place.hostId, shard.shardId, place.replicaId);
+  const info = ctx.view.reports.replicaOn(place.hostId, shard.shardId, place.replicaId);
   if (info !== undefined) {
     return info.fault === ""
       ? { ready: "running" }
       : { ready: "unable", state: { kind: "faulty", evidence: info.fault } };
   }
-  const stored = ctx.view.image.dataOn(place.hostId, shard.shardId);
+  const stored = ctx.view.reports.dataOn(place.hostId, shard.shardId);
   if (stored === undefined) return { ready: "waiting", state: { kind: "unlisted" } };
   if (stored.includes(place.replicaId)) return { ready: "waiting", state: { kind: "restarting" } };
   const match = leader?.info.progress.find((p) => p.replicaId === place.replicaId)?.match ?? 0;

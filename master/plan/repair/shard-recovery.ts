@@ -8,7 +8,7 @@
  */
 import type { Operation, ReplicaPlace } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { ShardFacts } from "../shard-status.js";
+import type { ShardFacts } from "../shard-facts.js";
 import { finish } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
@@ -27,7 +27,7 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
-  const info = ctx.current.has(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
+  const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
   if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, { kind: "firstElection" });
   const loss = lossOf(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {

@@ -2,7 +2,7 @@
  * Replicas that run and do not keep up with their shards (`ApplyTrouble`). Such a replica still votes and stores entries,
  * so it counts towards the quorum and for a recovery. It gets no leadership. After `downAfter` it has to leave, like a
  * replica on a drained host: its successor is added and promoted first. A damaged replica has to leave at once, and
- * makes room for its successor if no other host is free (`makesRoom` in repair.ts).
+ * makes room for its successor if no other host is free (`canRemoveFirst` in repair.ts).
  *
  * Invariants (M12):
  * - A replica is replaced only if another voter does better. A command that hangs on all replicas changes nothing.
@@ -11,15 +11,15 @@
  */
 import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
-import { repeated } from "../housekeeping.js";
-import { standsStill } from "../member-condition.js";
-import type { MemberFacts, ShardFacts } from "../shard-status.js";
+import { buildRetriedRequest } from "../housekeeping.js";
+import { makesNoProgress } from "../member-condition.js";
+import type { MemberFacts, ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 
 /** The shard's leader answers no client, and would not apply a membership change. */
-export function isLeaderStill({ leader }: ShardFacts): boolean {
-  return leader !== undefined && standsStill({ trouble: leader.info.trouble });
+export function isLeaderStalled({ leader }: ShardFacts): boolean {
+  return leader !== undefined && makesNoProgress({ trouble: leader.info.trouble });
 }
 
 /** One line for each member with a trouble. */
@@ -38,9 +38,10 @@ export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): rea
 }
 
 /** Why the newcomer cannot take the place of the old member yet; undefined = it can. */
-export function whyNoSuccessor(newcomer: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
-  if (trouble === undefined || (newcomer.applied >= trouble.lastIndex && !standsStill(newcomer))) return undefined;
-  return { kind: "newcomerNotApplied", replicaId: newcomer.replicaId, index: trouble.lastIndex };
+export function whyNoSuccessor(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
+  if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
+    return undefined;
+  return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };
 }
 
 export interface Restart {
@@ -68,5 +69,8 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
   ctx.memory.startCooldown(["restarted", shardId, replicaId]);
   const text = `restarting replica ${replicaId} on ${hostId} instead`;
   const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "stalled" };
-  return { action: repeated(request, { kind: "restart", replicaId }), wait: { ...wait, state: "requested" } };
+  return {
+    action: buildRetriedRequest(request, { kind: "restart", replicaId }),
+    wait: { ...wait, state: "requested" },
+  };
 }

@@ -5,22 +5,22 @@
  */
 import type { Operation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { MemberFacts } from "../shard-status.js";
+import type { MemberFacts } from "../shard-facts.js";
 
 export interface OperationEnd {
   readonly state: "done" | "canceled" | "failed";
   readonly note: string;
 }
 
-/** Returns how the operation ends if its current step has timed out. `newcomer` is the member that it adds. */
+/** Returns how the operation ends if its current step has timed out. `newMember` is the member that it adds. */
 export function checkStepTimeout(
   ctx: PlanContext,
   operation: Operation,
-  newcomer: MemberFacts,
+  newMember: MemberFacts,
 ): OperationEnd | undefined {
   const { catchUpStallMs, progressMs } = ctx.view.config;
   const { operationId, shardId, kind, steps, step } = operation;
-  const { progress, replicaId, role } = newcomer;
+  const { progress, replicaId, role } = newMember;
   const stepKind = steps[step]?.kind;
   if (stepKind === "catchUp" && role !== "voter") {
     if (progress === undefined || ctx.nowMs - progress.movedMs < catchUpStallMs) return undefined;

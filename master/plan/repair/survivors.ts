@@ -17,7 +17,7 @@ import { type Membership, membersOf, type Role } from "../../../shared/types/mem
 import { compareMembership, type ShardRecord } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
+import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { answeredReplica, isFollowed } from "../verdict.js";
 
@@ -69,9 +69,12 @@ export interface NoLoss {
 const NOBODY: ReadonlySet<HostId> = new Set();
 
 /** The hosts to ask before a shard is declared lost: the hosts of its members that do not report. */
-export function silentMemberHosts({ db, detector, image }: PlanView, shardId: ShardId): HostId[] {
-  if (new CurrentReports({ detector, image }).leaderOf(shardId) !== undefined) return [];
-  const memberships = [db.shards.get(shardId)?.confirmed, ...image.replicasOf(shardId).map((r) => r.info?.membership)];
+export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: ShardId): HostId[] {
+  if (new CurrentReports({ detector, reports }).leaderOf(shardId) !== undefined) return [];
+  const memberships = [
+    db.shards.get(shardId)?.confirmed,
+    ...reports.replicasOf(shardId).map((r) => r.info?.membership),
+  ];
   const hostIds = memberships.flatMap((m) => (m === undefined ? [] : [...membersOf(m)].map(([, hostId]) => hostId)));
   return [...new Set(hostIds)].filter((hostId) => detector.hosts.get(hostId)?.fresh !== true);
 }
@@ -153,7 +156,7 @@ function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | un
 
 /** Commit index in the last report, even if the host is silent now. */
 function commitOf(ctx: PlanContext, shardId: ShardId, { hostId, replicaId }: MemberFacts): Index {
-  return ctx.view.image.replicaOn(hostId, shardId, replicaId)?.commit ?? 0;
+  return ctx.view.reports.replicaOn(hostId, shardId, replicaId)?.commit ?? 0;
 }
 
 interface LeadershipProof {
@@ -202,16 +205,16 @@ function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): L
 /** Adds to the standing of a lost member what its host has answered, and what the other members know. */
 function asked(ctx: PlanContext, shard: ShardRecord, standing: LeadershipProof): LeadershipProof {
   const { member, lost } = standing;
-  const inquiry = ctx.host(member.hostId)?.inquiry;
-  if (lost === undefined || inquiry === undefined) return standing;
+  const apiProbe = ctx.host(member.hostId)?.apiProbe;
+  if (lost === undefined || apiProbe === undefined) return standing;
   const found = (text: string, runs: boolean): LeadershipProof => {
     return { ...standing, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
   };
   if (answeredReplica(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
   if (isFollowed(ctx, shard, member)) return found("but the replica leads a member that reports", true);
-  if (inquiry.kind === "answered") return found("and answers that it does not run the replica with its data", false);
-  if (inquiry.kind === "unanswered")
-    return found(`and does not answer (${inquiry.why})${contactText(ctx, member)}`, false);
+  if (apiProbe.kind === "answered") return found("and answers that it does not run the replica with its data", false);
+  if (apiProbe.kind === "unanswered")
+    return found(`and does not answer (${apiProbe.why})${contactText(ctx, member)}`, false);
   return { member, state: "unsure", why: `the host of replica ${member.replicaId}, ${member.hostId}, is being asked` };
 }
 
@@ -227,8 +230,8 @@ function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
 function here(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): LeadershipProof | undefined {
   const { replicaId, hostId, role } = member;
   if (role === "witness") return { member, state: "here", why: "" };
-  const info = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
-  const dataSetId = ctx.view.image.report(hostId)?.dataSetId;
+  const info = ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
+  const dataSetId = ctx.view.reports.of(hostId)?.dataSetId;
   if (info?.logEnd === undefined || dataSetId === undefined) return undefined;
   const { logEnd, applied, commit } = info;
   const survivor = { replicaId, hostId, dataSetId, role, logEnd, applied, commit };

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import type { ClusterInfo, HostLoad, ShardLoad, SplitReport } from "../../../shared/types/control.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { Command } from "../../db/index.js";
-import type { ObservationView } from "../../detect/index.js";
+import type { ReportView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { forecastGrowth, orderHalving, type PlanView, plan } from "../index.js";
 import { waitsText } from "../wait-text.js";
-import { whyNoRoom } from "./room.js";
+import { whyNoCapacity } from "./capacity.js";
 
 const MB = 1_000_000;
 
@@ -35,32 +35,32 @@ class Growing {
 
   seen(): PlanView {
     const view = this.world.view();
-    const real = view.image;
+    const real = view.reports;
     const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: this.sizeBytes };
     const row = (info: ClusterInfo): ClusterInfo => ({
       ...info,
       load: { ...load, ...this.shardLoad },
       split: this.split,
     });
-    const own: Partial<ObservationView> = {
+    const own: Partial<ReportView> = {
       leaderOf(shardId, fresh) {
         const claim = real.leaderOf(shardId, fresh);
         return claim && { ...claim, info: row(claim.info) };
       },
       lastLeaderOf: (shardId) => own.leaderOf?.(shardId, () => true),
       replicasOf: (shardId) => real.replicasOf(shardId).map((one) => ({ ...one, info: one.info && row(one.info) })),
-      report: (hostId) => {
-        const report = real.report(hostId);
+      of: (hostId) => {
+        const report = real.of(hostId);
         return report && { ...report, load: { ...report.load, ...this.load } };
       },
     };
-    const image = new Proxy(real, {
+    const reports = new Proxy(real, {
       get(_, name) {
         const value = Reflect.get(own, name) ?? Reflect.get(real, name);
         return typeof value === "function" ? value.bind(real) : value;
       },
     });
-    return { ...view, image, ...this.view };
+    return { ...view, reports, ...this.view };
   }
 
   /** Commits what a plan records, `afterMs` after the last report. Returns its actions and reasons as text. */
@@ -115,7 +115,7 @@ test("waiting work and stored answers need room with either storage, and answers
     const lack = (workBytes: number, copiedBytes: number): string => {
       g.shardLoad = { workBytes, copiedBytes, heapBytes: storage === "memory" ? workBytes : 0 };
       const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
-      return whyNoRoom(ctx, "h1", ctx.current.leaderOf(1)?.info.load, storage) ?? "";
+      return whyNoCapacity(ctx, "h1", ctx.current.leaderOf(1)?.info.load, storage) ?? "";
     };
     assert.equal(lack(40 * MB, MB), "");
     assert.match(lack(40 * MB, 40 * MB), /another copy of 40 MB of stored answers/);
@@ -129,7 +129,7 @@ test("a split needs a share of the heap that shards take, not of what the proces
   const lack = (heapDataBytes: number): string => {
     g.load = { heapLimitBytes: 100 * MB, heapLiveBytes: 45 * MB, heapDataBytes };
     const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
-    return whyNoRoom(ctx, "h1", ctx.current.leaderOf(1)?.info.load, "memory") ?? "";
+    return whyNoCapacity(ctx, "h1", ctx.current.leaderOf(1)?.info.load, "memory") ?? "";
   };
   assert.equal(lack(4 * MB), "");
   assert.match(lack(44 * MB), /of free heap/);
@@ -209,7 +209,7 @@ test("a shard that is frozen by a split that the masters have lost is thawed onl
   const g = new Growing();
   g.split = { splitId: 77, phase: "sealed" };
   assert.equal(g.step(), "thaw");
-  const follower = [1, 2, 3].find((i) => g.world.view().image.leaderOf(1, () => true)?.hostId !== `h${i}`) ?? 0;
+  const follower = [1, 2, 3].find((i) => g.world.view().reports.leaderOf(1, () => true)?.hostId !== `h${i}`) ?? 0;
   g.world.kill(follower);
   g.world.run(g.world.config.timing.suspectMs + 1_000);
   assert.match(g.step(), /frozen by split 77, which the masters do not know/);

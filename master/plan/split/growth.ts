@@ -21,7 +21,7 @@ import {
   refusalOf,
   type SplitRefusal,
   type SplitWish,
-} from "./split-order.js";
+} from "./split-request.js";
 
 /** The wait after an aborted split, as a multiple of `retryMs`. It doubles with each further one. */
 const BACKOFF_RETRIES = 4;

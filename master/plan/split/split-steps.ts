@@ -20,12 +20,12 @@ import {
 } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { repeated } from "../housekeeping.js";
+import { buildRetriedRequest } from "../housekeeping.js";
 import { fits } from "../placement/placement-rules.js";
 import { advance, commit, finish } from "../repair/host-requests.js";
 import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
-import type { MemberFacts, ShardFacts } from "../shard-status.js";
+import type { MemberFacts, ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { waitsText } from "../wait-text.js";
 import type { SplitPreparation, Wait } from "../waits.js";
@@ -72,7 +72,7 @@ export function continueSplit(
   if (split.stage === "preparing" && operation !== undefined) {
     return prepare({ ctx, shard, split, operation, doing }, facts);
   }
-  const outcome = handOver(ctx, shard, split, doing);
+  const outcome = finishSplit(ctx, shard, split, doing);
   if (
     operation === undefined ||
     outcome.waiting.length === 0 ||
@@ -159,10 +159,10 @@ function createChildren(running: Running): Outcome {
 }
 
 /** A replica counts from the report that shows it, even if its host falls silent afterwards. */
-function missingReplicas({ view: { image } }: PlanContext, { children }: SplitRecord) {
+function missingReplicas({ view: { reports } }: PlanContext, { children }: SplitRecord) {
   return children.flatMap(({ shardId, membership, places }) => {
     const missing = places.filter(({ hostId, replicaId }) => {
-      const info = image.replicaOn(hostId, shardId, replicaId);
+      const info = reports.replicaOn(hostId, shardId, replicaId);
       return info === undefined || info.fault !== "" || info.pending;
     });
     return missing.map((place) => ({ shardId, place, votes: !membership.nonVotings.has(place.replicaId) }));
@@ -183,7 +183,7 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
     return place === undefined ? [] : [{ ...child, replicaId: place.replicaId, leadsFirst: leaders[at] === hostId }];
   });
   const ask = (child: NewChild, action: HostAction) =>
-    repeated({ ctx, shard: child, hostId, replicaId: child.replicaId, text, key: "child" }, action);
+    buildRetriedRequest({ ctx, shard: child, hostId, replicaId: child.replicaId, text, key: "child" }, action);
   const [first] = children;
   if (first === undefined) return [];
   if (first.membership.witnesses.has(first.replicaId)) {
@@ -200,9 +200,9 @@ function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   const { leader = [] } = ctx.rules(shard.spec);
   const others = voters.filter((hostId) => {
     const record = ctx.view.db.hosts.get(hostId);
-    return hostId !== own && record !== undefined && fits(record, leader) && ctx.whySheds(hostId) === undefined;
+    return hostId !== own && record !== undefined && fits(record, leader) && ctx.evacuationReason(hostId) === undefined;
   });
-  return [own, others.sort((a, b) => ctx.leaders(a) - ctx.leaders(b))[0] ?? own];
+  return [own, others.sort((a, b) => ctx.leaderCount(a) - ctx.leaderCount(b))[0] ?? own];
 }
 
 function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome {
@@ -211,7 +211,7 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome 
 }
 
 /** Each child is thawed in its own pass, by `repeatOrder`. */
-function handOver(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
+function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
     return asking(ctx, [retireOrder(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
   }
@@ -280,7 +280,7 @@ function order(ctx: PlanContext, shard: ShardRecord, given: Order): PlannedActio
   const { hostId, info } = leader;
   const text = `${given.kind} for split ${given.splitId}`;
   const key = `${given.kind}.${given.splitId}.${info.term}`;
-  return repeated(
+  return buildRetriedRequest(
     { ctx, shard, hostId, replicaId: info.replicaId, text, key },
     { ...given, replicaId: info.replicaId },
   );
@@ -303,12 +303,12 @@ function refusalOf({ view }: PlanContext, action: PlannedAction | undefined) {
 
 /** A replica reports what it has applied, so any report proves a commit, however old it is. */
 function hasReported({ view }: PlanContext, shardId: ShardId, splitId: number, phase: SplitPhase): boolean {
-  return view.image
+  return view.reports
     .replicasOf(shardId)
     .some(({ info }) => info?.split?.splitId === splitId && info.split.phase === phase);
 }
 
 function hasThawed(ctx: PlanContext, shardId: ShardId, splitId: number): boolean {
-  const isPast = ctx.view.image.replicasOf(shardId).some(({ info }) => (info?.split?.splitId ?? 0) > splitId);
+  const isPast = ctx.view.reports.replicasOf(shardId).some(({ info }) => (info?.split?.splitId ?? 0) > splitId);
   return isPast || hasReported(ctx, shardId, splitId, "open");
 }

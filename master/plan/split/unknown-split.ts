@@ -32,24 +32,24 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
 
 /** The children are made on the hosts of the parent, and a thaw is in a log before it is applied. */
 export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
-  const { image } = ctx.view;
+  const { reports } = ctx.view;
   const hostIds = [...membersOfShard(parent)].map(([, hostId]) => hostId);
   const mayHaveThawed = (shardId: ShardId): boolean =>
-    image.replicasOf(shardId).some(({ info }) => {
+    reports.replicasOf(shardId).some(({ info }) => {
       if (shardId === parent.shardId || info?.split?.splitId !== splitId) return false;
       return info.split.phase !== "born" || info.applied < (info.logEnd?.index ?? 0);
     });
   return (
     ctx.mayPlan &&
-    hostIds.every((hostId) => ctx.current.has(hostId) && ![...image.shardsOn(hostId)].some(mayHaveThawed))
+    hostIds.every((hostId) => ctx.current.has(hostId) && ![...reports.shardsOn(hostId)].some(mayHaveThawed))
   );
 }
 
 /** The parent of one of these shards, if only that parent knows the slots of its children. */
-export function unknownParentOf({ db, image }: PlanView, shardIds: readonly ShardId[]) {
+export function unknownParentOf({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {
     if (tombstone || retirementOf(db, shardId) !== undefined) continue;
-    const children = image.replicasOf(shardId).flatMap(({ info }) => info?.split?.children ?? []);
+    const children = reports.replicasOf(shardId).flatMap(({ info }) => info?.split?.children ?? []);
     const child = children.find((one) => shardIds.includes(one.shardId));
     if (child !== undefined) return { parent: shardId, child: child.shardId };
   }

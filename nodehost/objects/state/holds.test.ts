@@ -1,4 +1,4 @@
-/** Tests the hold in the state machine. master/loop/backup/keyspace-cut.integration.test.ts tests whole backups. */
+/** Tests the hold in the state machine. master/backup/keyspace-cut.integration.test.ts tests whole backups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeValue } from "../../../shared/objects/value.js";

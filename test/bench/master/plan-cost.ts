@@ -4,7 +4,7 @@
  * prints a line per case with the processor time of its plans.
  */
 import { applyBytes, encodeCommand, MasterState } from "../../../master/db/index.js";
-import { deriveTiming, FailureDetector, ObservationImage, registeredHosts } from "../../../master/detect/index.js";
+import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
 import {
   DirtyShards,
   derivePlanConfig,
@@ -38,7 +38,7 @@ class Planner {
   readonly #timing = deriveTiming(DOWN_AFTER_MS);
   readonly #config = derivePlanConfig(this.#timing);
   readonly #detector = new FailureDetector(this.#timing, 0);
-  readonly #image = new ObservationImage(this.#timing.reportIntervalMs, (id) => this.#state.shards.get(id));
+  readonly #reports = new ReportStore(this.#timing.reportIntervalMs, (id) => this.#state.shards.get(id));
   readonly #dirtyShards = new DirtyShards();
   readonly #dead = new Map<number, number>();
   readonly #hosts: readonly SimHost[];
@@ -102,9 +102,9 @@ class Planner {
     let sliceMs = 0;
     let startMs = performance.now();
     const fence = { masterLineage: 0, masterTerm: 1, observeOnly: "", balanceUntilMs: Number.POSITIVE_INFINITY };
-    const seen = { db: this.#state.view(), detector: this.#detector.view(), image: this.#image };
+    const seen = { db: this.#state.view(), detector: this.#detector.view(), reports: this.#reports };
     const view = { ...seen, ...fence, config: this.#config, memory: this.#memory, refusals: new Map(), wallClockMs };
-    const look = this.#dirtyShards.look(view, this.#image.takeChanged());
+    const look = this.#dirtyShards.look(view, this.#reports.takeChanged());
     const slices = planSliced({ ...view, look, waiting: this.#dirtyShards.waiting }, view.detector.effectiveMs, 1);
     for (;;) {
       const slice = slices.next();
@@ -126,7 +126,7 @@ class Planner {
     const info =
       known === undefined || this.#bereaved.has(host) ? this.#hosts[host]?.infoNow(this.#sequence) : undefined;
     if (info !== undefined) {
-      this.#image.onReport(info);
+      this.#reports.onReport(info);
       this.#heads[host] = { ...info, clusterInfo: [], logInfo: [] };
     }
     const head = this.#heads[host];

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import type { AdoptEntry, Command } from "../../../master/db/index.js";
-import { type MasterMember, Store } from "../../../master/loop/index.js";
+import { type MasterMember, Store } from "../../../master/members/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { eventually } from "../../kit/wait.js";
 import { APP, DEPLOYMENT, membershipOf, type Size } from "./layout.js";

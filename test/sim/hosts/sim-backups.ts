@@ -1,6 +1,6 @@
 /** Backs a simulated keyspace up with the masters' own cut, and restores it into shards without Raft. */
 import { Readable } from "node:stream";
-import { type CutPort, cutKeyspace } from "../../../master/loop/backup/keyspace-cut.js";
+import { type CutPort, cutKeyspace } from "../../../master/backup/keyspace-cut.js";
 import { copiedPayload } from "../../../nodehost/backups.js";
 import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
 import type { ObjectDefinition } from "../../../nodehost/objects.js";

@@ -10,7 +10,7 @@ import {
   encodeCommand,
   type ShardSpec,
 } from "../../../master/db/index.js";
-import { type DetectTiming, FailureDetector, ObservationImage, registeredHosts } from "../../../master/detect/index.js";
+import { type DetectTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
 import {
   DirtyShards,
   NO_MEMORY,
@@ -32,7 +32,7 @@ export const STEP_MS = 250;
 
 export class WorldMaster {
   readonly detector: FailureDetector;
-  image: ObservationImage;
+  reports: ReportStore;
   /** The rotation is off, because it would check every shard of a small world and hide missed changes. */
   dirtyShards = new DirtyShards(0);
   memory: PlanMemory = NO_MEMORY;
@@ -40,7 +40,7 @@ export class WorldMaster {
   linked = true;
 
   constructor(timing: DetectTiming, nowMs: number) {
-    this.image = new ObservationImage(timing.reportIntervalMs);
+    this.reports = new ReportStore(timing.reportIntervalMs);
     this.detector = new FailureDetector(timing, nowMs);
     this.detector.onLink(true, nowMs);
   }
@@ -51,7 +51,7 @@ export class World extends WorldModel {
   leading = 0;
   term = 1;
   balanceUntilMs = Number.POSITIVE_INFINITY;
-  leaderOrders: ReadonlyMap<ShardId, ReplicaId> = new Map();
+  requestedLeaders: ReadonlyMap<ShardId, ReplicaId> = new Map();
   /** The answer of the planner module. */
   placements: readonly ShardPlacement[] = [];
   /** All commands, and all requests that reached a host, for assertions. */
@@ -162,7 +162,7 @@ export class World extends WorldModel {
     return {
       db: this.state.view(),
       detector: master.detector.view(),
-      image: master.image,
+      reports: master.reports,
       config: this.config,
       masterLineage: 0,
       observeOnly: "",
@@ -170,7 +170,7 @@ export class World extends WorldModel {
       masterTerm: this.term,
       memory: master.memory,
       refusals: master.refusals,
-      leaderOrders: this.leaderOrders,
+      requestedLeaders: this.requestedLeaders,
       planner: { placements: this.placements, problem: "" },
       wallClockMs: this.nowMs,
     };
@@ -204,7 +204,7 @@ export class World extends WorldModel {
   #plan(): Plan {
     const master = this.master();
     const view = this.view();
-    const look = master.dirtyShards.look(view, master.image.takeChanged());
+    const look = master.dirtyShards.look(view, master.reports.takeChanged());
     const { waiting } = master.dirtyShards;
     const decided = plan({ ...view, look, waiting }, view.detector.effectiveMs, 7);
     master.dirtyShards.settle(decided);
@@ -240,7 +240,7 @@ export class World extends WorldModel {
       const info = this.reportOf(host);
       for (const master of this.masters) {
         if (!master.linked) continue;
-        if (master.detector.onReport(info, this.nowMs) === "accepted") master.image.onReport(info);
+        if (master.detector.onReport(info, this.nowMs) === "accepted") master.reports.onReport(info);
       }
     }
   }

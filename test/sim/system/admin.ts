@@ -1,8 +1,8 @@
 /** Calls of the admin API on the leading master of a simulated system, without gRPC. */
 import { changeKeyspace } from "../../../master/api/keyspaces.js";
 import { setLimits } from "../../../master/api/limits.js";
+import { cancelOperation, deleteShard, updateShard } from "../../../master/api/shard-admin.js";
 import { setShardDefaults } from "../../../master/api/shard-defaults.js";
-import { cancelOperation, deleteShard, updateShard } from "../../../master/api/shard-orders.js";
 import { splitShard } from "../../../master/api/split-shard.js";
 import { shardList } from "../../../master/views/shard-views.js";
 import type { Ask } from "../../../shared/client/masters/index.js";

@@ -1,5 +1,5 @@
 /** The API ports of the simulated hosts, as far as masters use them for silent hosts. They obey the network's cuts. */
-import type { TransferLeaders } from "../../../master/loop/api-hand-overs.js";
+import type { TransferLeaders } from "../../../master/loop/api-transfers.js";
 import type { AskHost } from "../../../master/loop/silent-hosts.js";
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";
 import type { Env } from "../../../shared/env/env.js";

@@ -1,7 +1,7 @@
 /** The whole system with finite heaps, on virtual time. The invariant M14 holds throughout. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { forecastDrain, roomNotes } from "../../../master/plan/index.js";
+import { capacityNotes, forecastDrain } from "../../../master/plan/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { atOnce } from "../../../shared/scheduling/sliced.js";
 import { volume } from "../../kit/volume.js";
@@ -32,8 +32,8 @@ async function filled(options: SystemOptions, sizeOf: (shardId: number) => numbe
   };
   return {
     ...{ run, system, world, view, shardIds, membersOf, restart },
-    notes: () => atOnce(roomNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
-    degraded: () => loop().lastPlan?.ailingShards,
+    notes: () => atOnce(capacityNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
+    degraded: () => loop().lastPlan?.unhealthyShards,
     shareOf: (number: number) => {
       const heap = system.heaps.get(number) ?? assert.fail();
       return heap.liveBytes / heap.limitBytes();

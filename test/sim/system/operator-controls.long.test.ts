@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { orderRestore, waitsText } from "../../../master/plan/index.js";
+import { planRestore, waitsText } from "../../../master/plan/index.js";
 import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
 import { noOpSession } from "../../../nodehost/index.js";
 import { changeShards, membersToWire } from "../../../shared/client/masters/index.js";
@@ -233,7 +233,7 @@ test("a shard whose disks are all lost is restored with every write of its backu
     system.start(number);
   }
   await world.run(3 * system.timing.downMs);
-  const order = orderRestore(run.master.loop.view() ?? assert.fail(), { shardId: 1, from, why: "fire" });
+  const order = planRestore(run.master.loop.view() ?? assert.fail(), { shardId: 1, from, why: "fire" });
   const { disk } = system.cluster.machine(system.numberOf(order.hostId));
   await world.until(disk.makeDirectory(from));
   for (const [path, bytes] of files) {

@@ -5,7 +5,7 @@
  */
 import type { Command, ShardSpec } from "../../../master/db/index.js";
 import type { Master } from "../../../master/loop/index.js";
-import { orderLeader, orderMove, placeNewShard } from "../../../master/plan/index.js";
+import { placeNewShard, requestLeader, requestMove } from "../../../master/plan/index.js";
 import { changeShards } from "../../../shared/client/masters/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -199,10 +199,10 @@ export class Orders {
     if (view === undefined || from === undefined) return false;
     try {
       if (members.includes(to)) {
-        master.loop.orderLeader(shardId, orderLeader(view, shardId, to).replicaId);
+        master.loop.requestLeader(shardId, requestLeader(view, shardId, to).replicaId);
         return true;
       }
-      const { command } = orderMove(view, { shardId, from, to, why: "simulated" });
+      const { command } = requestMove(view, { shardId, from, to, why: "simulated" });
       return command !== undefined && this.#commit(master, command);
     } catch (error) {
       if (!isOpError(error)) throw error;

@@ -232,7 +232,7 @@ export class SystemRun {
     const { sizes, hostMachines, heaps, world, timing } = this.system;
     if (sizes === undefined) return;
     const sizeOf = (shardId: ShardId): number =>
-      this.system.leader()?.master.image.leaderOf(shardId, () => true)?.info.load?.sizeBytes ?? 0;
+      this.system.leader()?.master.reports.leaderOf(shardId, () => true)?.info.load?.sizeBytes ?? 0;
     await this.#until(() => (this.#living().every(sizeOf) ? "" : "V1: sizes are not reported"), limitMs);
     // All hosts fill up in one moment. The masters must have heard of all before they move a replica from one to another.
     const pause = (paused: boolean) =>

@@ -6,8 +6,9 @@
 
 import { PlannerRounds, type PlannerRunner } from "../../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../../master/detect/index.js";
-import { type KnownMasters, Master, type MasterOptions } from "../../../master/loop/index.js";
+import { Master, type MasterOptions } from "../../../master/loop/index.js";
 import { hostStates } from "../../../master/loop/scrub.js";
+import type { KnownMasters } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
 import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";

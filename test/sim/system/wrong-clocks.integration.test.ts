@@ -1,7 +1,7 @@
 /** Wrong clocks with real masters and hosts on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runName } from "../../../master/loop/backup/backup-runs.js";
+import { runName } from "../../../master/backup/backup-runs.js";
 import type { IMasterClient } from "../../../nodehost/index.js";
 import { seedsOf } from "../../kit/volume.js";
 import { SimCluster } from "../hosts/sim-cluster.js";

@@ -1,6 +1,6 @@
 /** The copies of shards that masters plan, and those that are under way. */
 import { type OperationStep, targetOf } from "../../../../master/db/index.js";
-import type { Leading } from "../../../../master/views/leading.js";
+import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId, ShardId } from "../../../../shared/types/ids.js";
 
 export interface Copy {
@@ -15,7 +15,7 @@ export interface PlannedCopy extends Copy {
 }
 
 /** The operations that this plan opens for a new replica with data. Orders of operators are not among them. */
-export function plannedCopies({ plan }: Leading): PlannedCopy[] {
+export function plannedCopies({ plan }: LeaderState): PlannedCopy[] {
   return plan.actions.flatMap((action) => {
     if (action.kind !== "commit" || action.command.kind !== "openOperation") return [];
     const { shardId, operation: kind, reason, steps } = action.command;
@@ -25,7 +25,7 @@ export function plannedCopies({ plan }: Leading): PlannedCopy[] {
   });
 }
 
-export function openCopies({ view }: Leading): (Copy & { readonly operationId: number })[] {
+export function openCopies({ view }: LeaderState): (Copy & { readonly operationId: number })[] {
   return [...view.db.operations.values()].flatMap((operation) => {
     const to = targetOf(operation, "addNonVoting")?.hostId;
     return to === undefined ? [] : { shardId: operation.shardId, to, operationId: operation.operationId };

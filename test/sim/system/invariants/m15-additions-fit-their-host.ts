@@ -33,13 +33,13 @@ export function m15({ system, fail }: Sight): Invariant {
   return {
     onPlan: (planned) => {
       const isKnown = ({ shardId }: { shardId: ShardId }): boolean =>
-        (planned.view.image.leaderOf(shardId, () => true)?.info.load?.sizeBytes ?? 0) > 0;
+        (planned.view.reports.leaderOf(shardId, () => true)?.info.load?.sizeBytes ?? 0) > 0;
       const copies = plannedCopies(planned).filter(isKnown);
       for (const { shardId, to, reason } of copies) {
         const all = [...openCopies(planned).filter(isKnown), ...copies].filter((copy) => copy.to === to);
-        const { image } = planned.view;
-        const known = new Set([...image.replicasOn(to), ...all].map((one) => one.shardId));
-        const stopped = [...image.shardsOn(to)].filter((id) => !known.has(id));
+        const { reports } = planned.view;
+        const known = new Set([...reports.replicasOn(to), ...all].map((one) => one.shardId));
+        const stopped = [...reports.shardsOn(to)].filter((id) => !known.has(id));
         const why = whyRefuses(
           system.numberOf(to),
           all.map((copy) => copy.shardId),

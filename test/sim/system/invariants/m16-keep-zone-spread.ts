@@ -6,7 +6,7 @@
 
 import { targetOf } from "../../../../master/db/index.js";
 import { PlanContext } from "../../../../master/plan/context.js";
-import type { Leading } from "../../../../master/views/leading.js";
+import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId } from "../../../../shared/types/ids.js";
 import { membersOf } from "../../../../shared/types/membership.js";
 import { openCopies, type PlannedCopy, plannedCopies } from "./copies.js";
@@ -22,7 +22,7 @@ export function m16({ system, fail }: Sight): Invariant {
   const copiesTo = new Map<HostId, { readonly ids: string; readonly sinceMs: number }>();
 
   /** True if nothing but its copies could keep the masters from choosing the host. */
-  const isWilling = ({ view }: Leading, hostId: HostId, { shardId }: PlannedCopy): boolean => {
+  const isWilling = ({ view }: LeaderState, hostId: HostId, { shardId }: PlannedCopy): boolean => {
     const confirmed = view.db.shards.get(shardId)?.confirmed;
     // A member that has lost its data still takes the place on its host.
     if (confirmed === undefined || [...membersOf(confirmed)].some(([, at]) => at === hostId)) return false;
@@ -31,18 +31,24 @@ export function m16({ system, fail }: Sight): Invariant {
       diskSizeBytes = 0,
       heapLiveBytes = 0,
       heapLimitBytes = 1,
-    } = view.image.report(hostId)?.load ?? {};
+    } = view.reports.of(hostId)?.load ?? {};
     const hasRoom = diskFreeBytes > AMPLE_SHARE * diskSizeBytes && heapLiveBytes < AMPLE_SHARE * heapLimitBytes;
     const isUp = view.detector.hosts.get(hostId)?.state === "Up" && view.db.hosts.get(hostId)?.draining === false;
     const hasFailed =
       view.db.shards.get(shardId)?.failure?.hostId === hostId ||
       view.detector.hosts.get(hostId)?.isUnsteady === true ||
       view.db.history.some((past) => past.state === "failed" && targetOf(past, "join")?.hostId === hostId);
-    const isSick = new PlanContext(view, view.detector.effectiveMs, 0).isSick(hostId);
-    return hasRoom && isUp && !hasFailed && !isSick && !view.image.replicasOf(shardId).some((r) => r.hostId === hostId);
+    const hadUnhealthyReplica = new PlanContext(view, view.detector.effectiveMs, 0).hadUnhealthyReplica(hostId);
+    return (
+      hasRoom &&
+      isUp &&
+      !hasFailed &&
+      !hadUnhealthyReplica &&
+      !view.reports.replicasOf(shardId).some((r) => r.hostId === hostId)
+    );
   };
 
-  const check = (planned: Leading, copy: PlannedCopy): void => {
+  const check = (planned: LeaderState, copy: PlannedCopy): void => {
     const { shardId, to, steps, reason } = copy;
     const { db } = planned.view;
     const old = steps.find(({ kind }) => kind === "remove")?.targets[0];
@@ -50,7 +56,7 @@ export function m16({ system, fail }: Sight): Invariant {
     const zones = voters.filter(([id]) => id !== old?.replicaId).map(([, hostId]) => zoneOf(hostId));
     // With two voters to replace, the zone of the other one may be taken.
     const runs = ([id, hostId]: [number, HostId]): boolean =>
-      id === old?.replicaId || planned.view.image.replicaOn(hostId, shardId, id)?.fault === "";
+      id === old?.replicaId || planned.view.reports.replicaOn(hostId, shardId, id)?.fault === "";
     if (!zones.includes(zoneOf(to)) || !voters.every(runs)) return;
     if (voters.some(([id, at]) => id !== old?.replicaId && planned.view.detector.hosts.get(at)?.state !== "Up")) return;
     for (const { hostId } of db.hosts.values()) {

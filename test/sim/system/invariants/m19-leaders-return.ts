@@ -26,7 +26,7 @@ export function m19({ system, ledger, fail }: Sight): Invariant {
   return {
     onCrash: (number) => {
       if (system.isMaster(number)) return;
-      if (system.leader()?.master.image.report(system.hostIdOf(number))?.stopping === true) restarted.add(number);
+      if (system.leader()?.master.reports.of(system.hostIdOf(number))?.stopping === true) restarted.add(number);
       else hasCrashed = true;
       calmSinceMs = system.world.nowMs;
     },

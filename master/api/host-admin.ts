@@ -1,0 +1,220 @@
+/**
+ * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each one is first evaluated with the
+ * planner's own rules. If it would cost a shard its quorum, or could never finish, it is refused unless forced. A dry
+ * run ends there.
+ */
+
+import type { Env } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { Command, HostRecord } from "../db/index.js";
+import type { Master } from "../loop/index.js";
+import { type DrainForecast, forecastAbsence, forecastDrain, type PlanView } from "../plan/index.js";
+import { hostsShown } from "../views/views.js";
+import { type Audit, auditText, listed } from "./audit.js";
+
+const HOSTS_MAX = 1_000;
+const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
+const LINES_MAX = 50;
+
+export interface AdminContext {
+  readonly env: Env;
+  readonly master: Master;
+  readonly view: PlanView;
+}
+
+interface HostStateRequest extends Audit {
+  readonly hostId: string;
+  readonly hostIds: readonly string[];
+  readonly wanted: string;
+  readonly durationMs: number;
+  readonly labels: object;
+  readonly dryRun: boolean;
+  readonly force: boolean;
+}
+
+interface Order {
+  readonly commands: readonly Command[];
+  readonly plan: readonly string[];
+  /** Why the request is refused unless forced; empty = it is safe. */
+  readonly against: string;
+}
+
+type Chosen = readonly HostRecord[];
+
+/** Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED or DL_ERR_UNSAFE. */
+export async function setHostState(context: AdminContext, request: HostStateRequest) {
+  const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
+  const hosts = chosenHosts(context.view, given);
+  if (Object.keys(request.labels).length > 0)
+    throw invalid("labels cannot be set by this request: set them in the host's configuration");
+  const { commands, plan, against } = await context.master.slicer.run(orderOf(context, request, hosts), "urgent");
+  if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  if (!request.dryRun) await give(context, commands);
+  const lines =
+    against === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
+  const view = context.master.loop.view() ?? context.view;
+  const shown = hostsShown(view, hosts);
+  return { host: shown[0] ?? {}, hosts: shown, plan: lines };
+}
+
+async function give({ master }: AdminContext, commands: readonly Command[]): Promise<void> {
+  for (const command of commands) await master.store.commit(command);
+  master.loop.poke();
+}
+
+export function chosenHosts(view: PlanView, hostIds: readonly string[]): Chosen {
+  const unique = [...new Set(hostIds)];
+  if (unique.length === 0 || unique.length > HOSTS_MAX) {
+    throw invalid(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
+  }
+  return unique.map((hostId) => {
+    const host = view.db.hosts.get(hostId);
+    if (host === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", hostId);
+    if (host.removed) throw new OpError("DL_ERR_HOST_REMOVED", hostId);
+    return host;
+  });
+}
+
+function* orderOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+  switch (request.wanted) {
+    case "none":
+      return backInUse(context, request, hosts);
+    case "maintenance":
+      return yield* maintenance(context, request, hosts);
+    case "draining":
+      return yield* drain(context, request, hosts);
+    case "removed":
+      return yield* removal(context, request, hosts);
+    default:
+      throw invalid(`wanted is ${JSON.stringify(request.wanted)}, expected none, maintenance, draining or removed`);
+  }
+}
+
+function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chosen): Order {
+  const reason = auditText(request);
+  const atMs = env.wallClockMs();
+  const drained = hosts.filter((h) => h.draining).map((h) => h.hostId);
+  const kept = hosts.filter((h) => h.maintenanceUntilMs > 0);
+  const commands: Command[] = kept.map(({ hostId }) => {
+    return { kind: "setMaintenance", hostId, untilMs: 0, reason, atMs };
+  });
+  if (drained.length > 0) commands.push({ kind: "drainHosts", hostIds: drained, draining: false, reason, atMs });
+  const plan = [
+    ...drained.map((hostId) => `${hostId} is no longer draining; moved replicas do not return`),
+    ...kept.map(({ hostId }) => `maintenance of ${hostId} ends`),
+  ];
+  return { commands, plan, against: "" };
+}
+
+function* maintenance({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+  const { durationMs } = request;
+  if (durationMs < 1 || durationMs > MAINTENANCE_MAX_MS) {
+    throw invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
+  }
+  const reason = auditText(request);
+  const atMs = env.wallClockMs();
+  const untilMs = Math.round(atMs + durationMs);
+  const away = [...hosts.map((h) => h.hostId), ...inMaintenance(view)];
+  const lost = yield* forecastAbsence(view, view.detector.effectiveMs, away);
+  const time = `${Math.round(durationMs / 1_000)} s`;
+  const commands = hosts.map(({ hostId }): Command => {
+    return { kind: "setMaintenance", hostId, untilMs, reason, atMs };
+  });
+  const plan = hosts.map(({ hostId }) => `${hostId}: leaders move away; its replicas are not replaced for ${time}`);
+  const against = lost.length === 0 ? "" : `without these hosts ${listed(lost, "shard")} would have no quorum`;
+  return { commands, plan, against };
+}
+
+function inMaintenance(view: PlanView): HostId[] {
+  const now = [...view.db.hosts.values()].filter((h) => !h.removed && h.maintenanceUntilMs > view.wallClockMs);
+  return now.map((h) => h.hostId);
+}
+
+function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+  const hostIds = hosts.map((h) => h.hostId);
+  const reason = auditText(request);
+  const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
+  const forecast = yield* forecastDrain(view, view.detector.effectiveMs, all);
+  const commands: Command[] = [{ kind: "drainHosts", hostIds, draining: true, reason, atMs: env.wallClockMs() }];
+  const plan = drainLines(forecast);
+  if (view.db.scheduler.paused) plan.push("warning: the scheduler is paused, so no member leaves until it is resumed");
+  return { commands, plan, against: againstDrain(forecast) };
+}
+
+function isDraining(host: HostRecord): boolean {
+  return host.draining && !host.removed;
+}
+
+function drainLines({ members, arrivals, crowded, blocked, delayed }: DrainForecast): string[] {
+  const lines = [`${members} members leave, ${blocked.length} of them cannot`];
+  for (const [hostId, { replicas, bytes }] of [...arrivals].sort((a, b) => b[1].replicas - a[1].replicas)) {
+    lines.push(`${hostId} takes ${replicas}, about ${Math.ceil(bytes / 1_000_000)} MB`);
+  }
+  if (crowded.length > 0) lines.push(`${crowded.length} shards are spread worse afterwards: ${short(crowded)}`);
+  for (const { shardId, text } of blocked.slice(0, LINES_MAX)) lines.push(`shard ${shardId} stays: ${text}`);
+  for (const { shardId, text } of delayed.slice(0, LINES_MAX)) lines.push(`shard ${shardId} leaves later: ${text}`);
+  return lines;
+}
+
+function short(ids: readonly number[]): string {
+  return ids.length > 10 ? `${ids.slice(0, 10).join(", ")}, …` : ids.join(", ");
+}
+
+function againstDrain({ blocked, short: full }: DrainForecast): string {
+  const texts: string[] = [];
+  if (blocked.length > 0) texts.push(`${listed(blocked, "member")} could not leave`);
+  if (full.size > 0) texts.push(`the disk of ${[...full].join(", ")} would not have enough free space`);
+  return texts.join("; ");
+}
+
+function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+  const reason = auditText(request);
+  const atMs = env.wallClockMs();
+  const commands = hosts.map(({ hostId }): Command => ({ kind: "removeHost", hostId, reason, atMs }));
+  const plan: string[] = [];
+  const against: string[] = [];
+  for (const { hostId } of hosts) {
+    const members = view.db.placedCounts.get(hostId) ?? 0;
+    const seen = view.detector.hosts.get(hostId);
+    const heard = seen?.fresh === true || seen?.apiProbe?.kind === "answered";
+    plan.push(`${hostId} is removed permanently${members === 0 ? "" : `; ${members} members on it count as lost`}`);
+    if (members === 0) continue;
+    against.push(`${members} members are on ${hostId}${heard ? ", which is running: drain it first" : ""}`);
+  }
+  const lost = yield* forecastAbsence(
+    view,
+    view.detector.effectiveMs,
+    hosts.map((h) => h.hostId),
+  );
+  if (lost.length > 0) against.push(`${listed(lost, "shard")} would have no quorum`);
+  return { commands, plan, against: against.join("; ") };
+}
+
+interface LossRequest extends Audit {
+  readonly hostIds: readonly string[];
+  readonly undo: boolean;
+}
+
+/**
+ * Declares hosts as lost, or undoes that. Declaring rejects with DL_ERR_REJECTED unless each host is disconnected or
+ * down.
+ */
+export async function acknowledgeLoss(context: AdminContext, request: LossRequest) {
+  const { env, view, master } = context;
+  const hosts = chosenHosts(view, request.hostIds);
+  for (const { hostId } of request.undo ? [] : hosts) {
+    const host = view.detector.hosts.get(hostId);
+    if (host?.liveness === "disconnected" || host?.liveness === "down") continue;
+    throw new OpError(
+      "DL_ERR_REJECTED",
+      `${hostId} is ${host?.state ?? "Unknown"}, expected a host that has been silent for a long time`,
+    );
+  }
+  const hostIds = hosts.map((h) => h.hostId);
+  const [reason, atMs] = [auditText(request), env.wallClockMs()];
+  await give(context, [{ kind: "acknowledgeLoss", hostIds, acknowledged: !request.undo, reason, atMs }]);
+  return { hosts: hostsShown(master.loop.view() ?? view, hosts) };
+}

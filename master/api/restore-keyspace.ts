@@ -1,0 +1,212 @@
+/**
+ * Calls for copies from a backup (master/db/state/restored-keyspaces.ts). The caller has the backup, and sends each shard to the host
+ * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
+ */
+
+import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
+import { REPEATED_IDS } from "../../shared/objects/message.js";
+import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { ReplicaSettings } from "../../shared/types/control.js";
+import {
+  areFirstSlots,
+  checkSupported,
+  copyStateOf,
+  defaultAfterCreation,
+  isRestoring,
+  KEYSPACE_SHARDS_MAX,
+  type MasterView,
+  type ReplicaPlace,
+  restoringKey,
+  type ShardDefaults,
+  type ShardRecord,
+  type ShardSpec,
+} from "../db/index.js";
+import { CurrentReports } from "../detect/index.js";
+import type { PlanView } from "../plan/index.js";
+import type { LeaderState } from "../views/leader-state.js";
+import { stateOfShard } from "../views/shard-views.js";
+import { type Audit, auditText } from "./audit.js";
+import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
+import type { AdminContext } from "./host-admin.js";
+
+/** Leaves room for the suffixes of the shards' names. */
+const NAME_MAX = 120;
+const SOURCE_MAX = 256;
+
+interface CopyRequest extends Audit, ShardDefaults {
+  readonly name: string;
+  readonly source: string;
+  readonly app: string;
+  readonly region: string;
+  readonly shards: number;
+  /** In place of `shards`, for unequal ranges. */
+  readonly firstSlots: readonly number[];
+  readonly isKeyspace: boolean;
+  readonly finish: boolean;
+  readonly dryRun: boolean;
+}
+
+/**
+ * Rejects with DL_ERR_KEYSPACE_EXISTS or DL_ERR_SHARD_EXISTS unless the name is free or belongs to the same unfinished
+ * restore, and with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or DL_ERR_VERSION.
+ */
+export async function restoreCopy(
+  context: AdminContext,
+  leading: LeaderState,
+  settings: ReplicaSettings,
+  r: CopyRequest,
+) {
+  const { env, master, view } = context;
+  const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region } = r;
+  const spec = { name, app, voters, nonVotings, witnesses, placement, settings, region };
+  checkSupported(view.db, "createCopy");
+  checkName(name);
+  checkSpec(spec);
+  const { count, bounds } = rangesOf(view.db, r);
+  if (source === "" || source.length > SOURCE_MAX) throw invalid(`source needs 1 to ${SOURCE_MAX} characters`);
+  const reason = auditText(r);
+  const atMs = env.wallClockMs();
+  const known = shardsNamed(view.db, r);
+  checkOwn(known, r);
+  const isLost = view.detector.mayPlan && known.some((shard) => hasLostItsHost(view, shard));
+  const isNew = known.length === 0 || isLost;
+  const places = isNew
+    ? await master.slicer.run(firstPlaces(view, spec, count, env.random.int(2 ** 30)), "urgent")
+    : [];
+  if (r.dryRun) return { shards: [], finished: false };
+  if (isLost) await master.store.commit(discardOf(known, r, atMs));
+  if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, ...bounds, atMs });
+  const db = master.store.view();
+  const shards = shardsNamed(db, r).map((shard) => shown(db, leading, shard));
+  const finished = r.finish && shards.every(({ waiting }) => waiting === "");
+  if (finished) {
+    const text = `${isKeyspace ? "keyspace" : "shard"} ${name} from ${source}: ${reason}`;
+    await master.store.commit({ kind: "finishCopy", shardId: shards[0]?.shardId ?? 0, reason: text, atMs });
+  }
+  master.loop.poke();
+  return { shards, finished };
+}
+
+function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyRequest) {
+  const count = firstSlots.length || shards;
+  if (count < 1 || count > KEYSPACE_SHARDS_MAX)
+    throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
+  if (firstSlots.length === 0) return { count, bounds: {} };
+  if (shards !== 0 || !isKeyspace || !areFirstSlots(firstSlots))
+    throw invalid("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
+  checkSupported(db, "beginSplit");
+  return { count, bounds: { firstSlots } };
+}
+
+function checkName(name: string): void {
+  if (name === "" || name.length > NAME_MAX) {
+    throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+  }
+  checkSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
+  checkNewName(name);
+}
+
+function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRecord[] {
+  const keyspace = isKeyspace ? db.keyspaces.get(name) : undefined;
+  if (keyspace !== undefined && keyspace.isCopy !== true) throw taken({ name, isKeyspace }, "");
+  const shardIds = isKeyspace ? (keyspace?.ranges ?? []).map(({ shardId }) => shardId) : [db.names.get(name) ?? 0];
+  return shardIds.flatMap((shardId) => db.shards.get(shardId) ?? []);
+}
+
+function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
+  if (first === undefined) return;
+  if (!isRestoring(first)) throw taken(request, "");
+  const isSame = first.clientKey === restoringKey(request.source, first.shardId) && first.spec.app === request.app;
+  if (!isSame || first.spec.voters !== request.voters)
+    throw taken(request, " as the unfinished copy of another restore");
+}
+
+function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, as: string): OpError {
+  const what = `${isKeyspace ? "keyspace" : "shard"} ${name} already exists${as}, and a restore overwrites nothing`;
+  return new OpError(isKeyspace ? "DL_ERR_KEYSPACE_EXISTS" : "DL_ERR_SHARD_EXISTS", what);
+}
+
+/** True if the shard has no leader, and the host of its first replica is silent or has lost its data. */
+function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): boolean {
+  const current = new CurrentReports(view);
+  const isThere = ({ hostId, dataSetId }: ReplicaPlace) => current.of(hostId)?.dataSetId === dataSetId;
+  return current.leaderOf(shardId) === undefined && !bootstrap.every(isThere);
+}
+
+/** The other shards know the lost one by its id, so all begin again. No client has seen them. */
+function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
+  const reason = "a host of the unfinished copy is lost, and its restore begins again";
+  return isKeyspace
+    ? ({ kind: "deleteKeyspace", keyspace: name, deletesShards: true, reason, atMs } as const)
+    : ({ kind: "tombstoneShard", shardId: first?.shardId ?? 0, reason, atMs } as const);
+}
+
+/** Places all voters of each shard, which proves that they fit, and takes the host with the fewest first replicas. */
+function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: number): Sliced<ReplicaPlace[]> {
+  const chosen: ReplicaPlace[] = [];
+  const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
+  for (let at = 0; at < count; at++) {
+    // No absent hosts: a copy is loaded into one replica, and is not complete before it has all its voters.
+    const places = placesFor(view, spec, seed + at, false);
+    chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
+    yield;
+  }
+  return chosen;
+}
+
+/** A copy is complete when it has all its voters. Before that, the loss of one host could lose acknowledged writes. */
+function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
+  const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
+  const voters = confirmed?.voters.size ?? 0;
+  const why = voters === 0 ? "its first replica does not lead yet" : stateOfShard(leading, shardId).reason;
+  const waiting = voters >= spec.voters ? "" : `${voters} of ${spec.voters} voters${why === "" ? "" : `: ${why}`}`;
+  const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
+  return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
+}
+
+interface ResumeRequest extends Audit {
+  readonly name: string;
+  /** "" only resumes. */
+  readonly promoteAs: string;
+  readonly dryRun: boolean;
+}
+
+/** Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard. */
+export async function resumeCopy({ env, master, view }: AdminContext, request: ResumeRequest) {
+  const { name, promoteAs } = request;
+  const { keyspaces, shards } = view.db;
+  const record = keyspaces.get(name);
+  if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
+  const state = copyStateOf(record, shards);
+  // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
+  if (state === "" && promoteAs !== "")
+    throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
+  if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
+  const reason = auditText(request);
+  const plan = [
+    `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
+    REPEATED_IDS,
+  ];
+  if (promoteAs !== "") plan.push(...promotionLines(view.db, name, promoteAs));
+  if (request.dryRun) return { plan };
+  await master.backups.resume(record.ranges.map(({ shardId }) => shardId));
+  const atMs = env.wallClockMs();
+  const event = { kind: "appendEvent", severity: "info", event: "copy.resumed", subject: "" } as const;
+  if (promoteAs === "") await master.store.commit({ ...event, text: `keyspace ${name}: ${reason}`, atMs });
+  else await master.store.commit({ kind: "promoteCopy", keyspace: name, name: promoteAs, reason, atMs });
+  master.loop.poke();
+  return { plan };
+}
+
+function promotionLines(db: MasterView, name: string, promoteAs: string): string[] {
+  const { keyspaces } = db;
+  checkName(promoteAs);
+  if (promoteAs !== name && keyspaces.has(promoteAs)) {
+    const what = `keyspace ${promoteAs} already exists: delete it first, with drumline keyspace delete ${promoteAs}`;
+    throw new OpError("DL_ERR_KEYSPACE_EXISTS", what);
+  }
+  const isOnly = [...keyspaces.values()].every(({ isCopy }) => isCopy === true);
+  const clients = isOnly ? ", and clients that name no keyspace find it" : "";
+  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...defaultAfterCreation(db, promoteAs)];
+}

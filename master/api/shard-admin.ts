@@ -1,0 +1,238 @@
+/**
+ * Operator commands for operations, shards and the scheduler: cancel, hold, delete, change, move, scrub, pause. Each
+ * one is recorded with its reason and author.
+ */
+
+import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/input/arguments.js";
+import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
+import type { Master } from "../loop/index.js";
+import { checkNotHalfReplaced, placeChange, requestLeader, requestMove } from "../plan/index.js";
+import type { LeaderState } from "../views/leader-state.js";
+import { shardDetails } from "../views/shard-views.js";
+import { type Audit, auditText } from "./audit.js";
+import { checkNewName, checkSpec, quorumAdvice } from "./create-shards.js";
+import type { AdminContext } from "./host-admin.js";
+import { checkNotInKeyspace } from "./keyspaces.js";
+
+const HOLD_MAX_MS = 30 * 24 * 3_600_000;
+
+interface CancelRequest extends Audit {
+  readonly operationId: number;
+  readonly holdMs: number;
+}
+
+/**
+ * Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate state. An operation that
+ * has already ended is not an error.
+ */
+export async function cancelOperation({ env, master, view }: AdminContext, request: CancelRequest) {
+  const { operationId, holdMs } = request;
+  const ended = view.db.history.find((o) => o.operationId === operationId);
+  if (ended !== undefined) return { canceled: false, reason: `it has already ended: ${ended.state}: ${ended.note}` };
+  checkHold("hold_ms", holdMs);
+  checkNotHalfReplaced(view.db, operationId);
+  const atMs = env.wallClockMs();
+  const holdUntilMs = holdMs === 0 ? 0 : Math.round(atMs + holdMs);
+  const reason = auditText(request);
+  await master.store.commit({ kind: "cancelOperation", operationId, holdUntilMs, reason, atMs });
+  master.loop.poke();
+  return { canceled: true, reason: "" };
+}
+
+function checkHold(name: string, ms: number): void {
+  if (ms > HOLD_MAX_MS) throw invalid(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
+}
+
+interface HoldRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly durationMs: number;
+}
+
+export async function holdShard({ env, master }: AdminContext, request: HoldRequest) {
+  const { shardId, durationMs } = request;
+  checkHold("duration_ms", durationMs);
+  const atMs = env.wallClockMs();
+  const untilMs = durationMs === 0 ? 0 : Math.round(atMs + durationMs);
+  await master.store.commit({ kind: "holdShard", shardId, untilMs, reason: auditText(request), atMs });
+  master.loop.poke();
+  return { holdUntilMs: untilMs };
+}
+
+export async function setScheduler(
+  { env, master }: AdminContext,
+  request: Audit & { readonly paused: boolean },
+): Promise<{ paused: boolean }> {
+  const { paused } = request;
+  const reason = auditText(request);
+  await master.store.commit({ kind: "setScheduler", paused, reason, atMs: env.wallClockMs() });
+  master.loop.poke();
+  return { paused };
+}
+
+interface DeleteRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly dryRun: boolean;
+}
+
+export async function deleteShard({ env, master, view }: AdminContext, request: DeleteRequest) {
+  const { shardId, dryRun } = request;
+  const shard = view.db.shards.get(shardId);
+  if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
+  if (shard.tombstone) return { deleted: false, plan: [] };
+  const isUnavailable = master.loop.lastPlan?.shards.some((status) => status.shardId === shardId && status.unavailable);
+  checkNotInKeyspace(view.db, shardId, isUnavailable === true);
+  const members = [...membersOfShard(shard)];
+  const reported = view.reports.replicasOf(shardId).map(({ replicaId, hostId }) => [replicaId, hostId] as const);
+  const plan = [...new Set([...members, ...reported].map(stopText))];
+  if (dryRun) return { deleted: false, plan };
+  const reason = auditText(request);
+  await master.store.commit({ kind: "tombstoneShard", shardId, reason, atMs: env.wallClockMs() });
+  master.loop.poke();
+  return { deleted: true, plan };
+}
+
+function stopText([replicaId, hostId]: readonly [ReplicaId, HostId]): string {
+  return `replica ${replicaId} on ${hostId} stops; its data is removed after a hold`;
+}
+
+interface UpdateRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly fields: readonly string[];
+  readonly name: string;
+  readonly voters: number;
+  readonly nonVotings: number;
+  readonly witnesses: number;
+  readonly placement: readonly string[];
+  readonly dryRun: boolean;
+  readonly force: boolean;
+  /** 0: change the shard whatever its current revision is. */
+  readonly revision: number;
+}
+
+const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "witnesses", "placement"]);
+
+/**
+ * Rejects with DL_ERR_INVALID_ARGUMENT, with DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with
+ * DL_ERR_CHANGED_MEANWHILE if the shard is not at the given revision.
+ */
+export async function updateShard(context: AdminContext, { plan }: LeaderState, request: UpdateRequest) {
+  const { env, master, view } = context;
+  const { shardId } = request;
+  const shard = view.db.shards.get(shardId);
+  if (shard === undefined || shard.tombstone) {
+    throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, or deleted`);
+  }
+  if (request.dryRun && request.revision !== 0 && request.revision !== shard.specRevision) {
+    const what = `shard ${shardId} is at revision ${shard.specRevision}, expected ${request.revision}`;
+    throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
+  }
+  const spec = changedSpec(shard, request);
+  checkSpec(spec);
+  if (spec.name !== shard.spec.name) checkNewName(spec.name);
+  const { lines, against } = placeChange(view, shard, spec);
+  const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
+  const advice = isResized ? quorumAdvice(spec) : [];
+  if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  const explanation =
+    against === "" ? lines : [...lines, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
+  if (!request.dryRun) {
+    const atMs = env.wallClockMs();
+    const reason = `${lines.join("; ")}: ${auditText(request)}`;
+    // Needed even if the caller gives no revision: otherwise this command could revert a change made after this view.
+    const revision = request.revision === 0 ? shard.specRevision : request.revision;
+    await master.store.commit({ kind: "changeSpec", shardId, spec, revision, reason, atMs });
+    master.loop.poke();
+  }
+  return { shard: shardDetails(master.loop.view() ?? view, plan, shardId), plan: [...explanation, ...advice], against };
+}
+
+function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
+  const { fields } = request;
+  for (const field of fields) {
+    if (!FIELDS.has(field)) throw invalid(`field ${JSON.stringify(field)}, expected some of ${[...FIELDS].join(", ")}`);
+  }
+  if (fields.length === 0) throw invalid(`no fields are named, expected some of ${[...FIELDS].join(", ")}`);
+  const has = (field: string): boolean => fields.includes(field);
+  return {
+    ...spec,
+    name: has("name") ? request.name : spec.name,
+    voters: has("voters") ? request.voters : spec.voters,
+    nonVotings: has("nonVotings") ? request.nonVotings : spec.nonVotings,
+    witnesses: has("witnesses") ? request.witnesses : spec.witnesses,
+    placement: has("placement") ? [...request.placement] : spec.placement,
+  };
+}
+
+interface MoveRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly fromHostId: HostId;
+  readonly toHostId: HostId;
+  readonly dryRun: boolean;
+  readonly force: boolean;
+}
+
+/** Rejects with the errors of `requestMove`, and with DL_ERR_UNSAFE if the placement gets worse, unless forced. */
+export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
+  const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
+  const ordered = requestMove(view, { shardId, from, to, why: auditText(request) });
+  const { replicaId, command, lines, against } = ordered;
+  if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  const plan =
+    against === "" ? [...lines] : [...lines, `${force ? "forced despite this risk" : "refused"}: ${against}`];
+  if (dryRun || command === undefined) return { operationId: ordered.operationId, replicaId, plan };
+  const operationId = await master.store.commit(command);
+  master.loop.poke();
+  return { operationId, replicaId, plan };
+}
+
+interface LeaderRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly hostId: HostId;
+  readonly dryRun: boolean;
+}
+
+/**
+ * Resolves when the command is accepted, without waiting for the transfer. Rejects with the errors of `requestLeader`.
+ */
+export async function moveLeader({ env, master, view }: AdminContext, request: LeaderRequest) {
+  const { shardId, hostId, dryRun } = request;
+  const why = auditText(request);
+  const { replicaId, leads, lines } = requestLeader(view, shardId, hostId);
+  if (!leads && !dryRun) {
+    const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
+    const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
+    await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
+    master.loop.requestLeader(shardId, replicaId);
+  }
+  return { replicaId, leads, plan: [...lines] };
+}
+
+interface ScrubRequest extends Audit {
+  readonly shardIds: readonly ShardId[];
+  readonly progressOnly: boolean;
+}
+
+export function scrub({ master }: AdminContext, request: ScrubRequest) {
+  if (!request.progressOnly) master.scrubber.begin(request.shardIds, auditText(request));
+  return scrubProgress(master);
+}
+
+function scrubProgress(master: Master) {
+  const { findings, ...progress } = master.scrubber.progress;
+  return { ...progress, findings: findings.map((f) => ({ ...f, replicaIds: [...f.replicaIds] })) };
+}
+
+/** Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined. */
+export async function releaseQuarantine(
+  { env, master, view }: AdminContext,
+  request: Audit & { readonly shardId: ShardId },
+): Promise<{ replicaIds: number[] }> {
+  const { shardId } = request;
+  const replicaIds = [...(view.db.quarantines.get(shardId)?.replicaIds ?? [])];
+  const atMs = Math.floor(env.wallClockMs());
+  await master.store.commit({ kind: "releaseQuarantine", shardId, reason: auditText(request), atMs });
+  master.loop.poke();
+  return { replicaIds };
+}

@@ -1,0 +1,150 @@
+/** The calls of one backup to the hosts: chooses a replica for each, and keeps the connections to each host. */
+
+import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
+import { ExportClient } from "../../shared/client/hosts/export-client.js";
+import { type ClientAccess, HostClient } from "../../shared/client/index.js";
+import type { Timers } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { operateWith, operationCall } from "../../shared/objects/operations.js";
+import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
+import { CurrentReports } from "../detect/index.js";
+import type { PlanView } from "../plan/index.js";
+import type { CutPort, Pin } from "./keyspace-cut.js";
+
+/** Limit of the wait for each piece of an export. */
+const EXPORT_MS = 600_000;
+/** The share of a hold that one call may take. A step has a third, so it can try three replicas. */
+const ATTEMPT_SHARE = 1 / 10;
+
+/** A state of a shard on one host. */
+export interface Source {
+  readonly hostId: HostId;
+  /** The description of the export as JSON, then its snapshot. */
+  stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
+}
+
+export type PinnedSource = Source & Pin;
+
+export class BackupHosts {
+  readonly #view: () => PlanView;
+  readonly #access: ClientAccess;
+  readonly #signal: AbortSignal;
+  readonly #timers: Timers;
+  readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ExportClient }>();
+
+  constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal, timers: Timers) {
+    this.#timers = timers;
+    this.#view = view;
+    this.#access = access;
+    this.#signal = signal;
+  }
+
+  /** The state that the shard has at the time of the export. Throws if no replica runs. */
+  present(shardId: ShardId, avoided: readonly HostId[]): Source {
+    const { hostId, exports } = this.#choose(shardId, 0, avoided);
+    return { hostId, stream: () => this.#stream(exports, shardId, 0) };
+  }
+
+  /** Like `present`, for the replica on this host. */
+  on(shardId: ShardId, hostId: HostId): Source {
+    const hostIds = this.#running(shardId).map((replica) => replica.hostId);
+    return this.present(
+      shardId,
+      hostIds.filter((other) => other !== hostId),
+    );
+  }
+
+  /** Ends with the backup, and if the host stays silent, because no other backup can run meanwhile. */
+  async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
+    this.#signal.throwIfAborted();
+    const silent = new AbortController();
+    const watch = () => this.#timers.after(EXPORT_MS, () => silent.abort());
+    const leave = (): void => silent.abort();
+    this.#signal.addEventListener("abort", leave);
+    let timer = watch();
+    try {
+      for await (const part of exports.stream(shardId, pinnedIndex, silent.signal)) {
+        timer.cancel();
+        yield part;
+        timer = watch();
+      }
+    } catch (error) {
+      if (!silent.signal.aborted) throw error;
+    } finally {
+      timer.cancel();
+      this.#signal.removeEventListener("abort", leave);
+    }
+    this.#signal.throwIfAborted();
+    if (silent.signal.aborted) throw new OpError("DL_ERR_TIMEOUT", `the host has sent nothing for ${EXPORT_MS} ms`);
+  }
+
+  /** True if a host that is not one of these runs a replica with data. */
+  hasOther(shardId: ShardId, hostIds: readonly HostId[]): boolean {
+    return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
+  }
+
+  /** Ends the pause of a shard of a copy. */
+  async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
+    await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
+  }
+
+  /** The first page of keys of each type of objects. */
+  async someKeys(shardId: ShardId, timeoutMs: number): Promise<string[]> {
+    const { client } = this.#choose(shardId, 0);
+    const operate = operateWith((call) => client.callObject(call, { timeoutMs }));
+    const types = Object.keys((await operate(shardId, "status", undefined)).objects);
+    return (await Promise.all(types.map((type) => operate(shardId, "keys", { type, after: undefined })))).flat();
+  }
+
+  cutPort(holdMs: number): CutPort<PinnedSource> {
+    const limit = { timeoutMs: Math.ceil(holdMs * ATTEMPT_SHARE) };
+    const operate = async (call: ObjectCall, attempt: number): Promise<unknown> =>
+      decodeValue((await this.#choose(call.shardId, attempt).client.callObject(call, limit)).value);
+    return {
+      hold: (shardId, hold, attempt) => operate(operationCall(shardId, "hold", hold), attempt),
+      release: async (shardId, id, attempt) =>
+        (await operate(operationCall(shardId, "release", { id }), attempt)) === true,
+      pin: async (shardId, attempt) => {
+        const { hostId, client, exports } = this.#choose(shardId, attempt);
+        const { index, close } = await client.pinState(shardId, limit);
+        return { hostId, stream: () => this.#stream(exports, shardId, index), close };
+      },
+    };
+  }
+
+  close(): void {
+    for (const { client, exports } of this.#clients.values()) {
+      client.close();
+      exports.close();
+    }
+  }
+
+  /**
+   * The first attempt goes to the member with the highest applied index, among equals a follower. Later ones take the
+   * members in turn, in an order that does not change with each report.
+   */
+  #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
+    this.#signal.throwIfAborted();
+    const running = this.#running(shardId).filter(({ hostId }) => !avoided.includes(hostId));
+    if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
+    else running.sort((a, b) => a.replicaId - b.replicaId);
+    const chosen = running[attempt % running.length];
+    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no reachable host runs a replica with data");
+    const { hostId, apiAddress } = chosen;
+    const clients = this.#clients.get(apiAddress) ?? {
+      client: new HostClient(apiAddress, this.#access),
+      exports: new ExportClient(apiAddress, this.#access),
+    };
+    this.#clients.set(apiAddress, clients);
+    return { hostId, ...clients };
+  }
+
+  #running(shardId: ShardId) {
+    const view = this.#view();
+    return new CurrentReports(view).replicasOf(shardId).flatMap(({ hostId, info }) => {
+      const apiAddress = view.db.hosts.get(hostId)?.apiAddress ?? "";
+      if (info === undefined || info.fault !== "" || info.role === "witness" || apiAddress === "") return [];
+      return [{ hostId, apiAddress, replicaId: info.replicaId, applied: info.applied, leads: info.isLeader }];
+    });
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * The backups of the leading master, as operations that go on without their callers. One runs at a time. The master
+ * remembers the latest ones in memory; what lasts is in their directories, and in shard 0 (backup-results.ts).
+ */
+import * as path from "node:path";
+import type { Logger } from "../../shared/env/env.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import type { BackupHistory, BackupRecord } from "../db/index.js";
+import type { DeploymentClock } from "../detect/index.js";
+import type { MasterPeers, MasterState } from "../members/index.js";
+import type { PlanView } from "../plan/index.js";
+import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
+import { BackupHosts } from "./backup-hosts.js";
+import { BackupResults } from "./backup-results.js";
+import { isRunName, runName, type StoredRun } from "./backup-runs.js";
+import { type BackupTarget, directoryTarget } from "./backup-targets.js";
+import { resumeShards } from "./keyspace-cut.js";
+
+const REMEMBERED = 20;
+const RESUME_MS = 8_000;
+const KEYS_MS = 4_000;
+const SETTLE_MS = 1_000;
+
+export interface BackupOperation {
+  /** Start time of the backup, which is also the name of the backup's directory. */
+  readonly id: string;
+  /** "" for a download. */
+  readonly directory: string;
+  readonly mastersOnly: boolean;
+  /** Shards that are saved or have failed, and all shards. */
+  readonly progress: { done: number; total: number };
+  readonly ended: Promise<BackupResult>;
+  /** Undefined while it runs. */
+  outcome: { readonly result: BackupResult } | { readonly error: unknown } | undefined;
+}
+
+type Parts = Omit<BackupContext, "view" | "signal"> & {
+  readonly view: () => PlanView | undefined;
+  readonly peers: MasterPeers;
+  readonly clock: DeploymentClock;
+};
+
+export class BackupOperations {
+  readonly #parts: Parts;
+  readonly #closed = new AbortController();
+  #recent: readonly BackupOperation[] = [];
+  #lastMs = 0;
+  readonly #results: BackupResults;
+  #settleAtMs = 0;
+  /** Set if this master has a schedule (backup-schedule.ts). */
+  schedule: { readonly expression: string; readonly dueAtMs: number } | undefined;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#results = new BackupResults(parts.env, parts.store);
+  }
+
+  /** The backups of all shards, whichever master has made them. */
+  get history(): BackupHistory {
+    return this.#results.history;
+  }
+
+  /** Wall-clock times at which a backup of all shards last ended in either way; 0 = never. */
+  get endedAtMs(): { readonly complete: number; readonly failed: number } {
+    const { lastComplete, failedAtMs } = this.history;
+    return { complete: lastComplete?.endedAtMs ?? 0, failed: failedAtMs };
+  }
+
+  /** The backup that this master is making. */
+  get running(): BackupOperation | undefined {
+    const last = this.#recent.at(-1);
+    return last?.outcome === undefined ? last : undefined;
+  }
+
+  /** True while this master is making a backup, or a former leader may be. */
+  get isBusy(): boolean {
+    return this.running !== undefined || this.history.running !== undefined;
+  }
+
+  /** Oldest first. */
+  get recent(): readonly BackupOperation[] {
+    return this.#recent;
+  }
+
+  /** Like `begin`, and throws DL_ERR_INVALID_ARGUMENT. */
+  beginInDirectory({ directory, isBackupDir, keep, mastersOnly }: BackupOptions): BackupOperation {
+    if (!path.isAbsolute(directory)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
+    }
+    const { env, store, peers } = this.#parts;
+    const base = path.join(directory, String(store.host.identity.deploymentId));
+    const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
+    return this.begin(mastersOnly, (id) => directoryTarget(env, base, { id, keep, elsewhere }));
+  }
+
+  /** `targetOf` gets the id. Throws DL_ERR_NOT_LEADER or DL_ERR_SYSTEM_BUSY. */
+  begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupOperation {
+    const context = this.#context();
+    const { running } = this;
+    if (running !== undefined)
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
+    const startedAtMs = Math.floor(context.env.wallClockMs());
+    // Retention goes by the names, so a run with a name from the future would push out newer ones.
+    const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
+    this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
+    const id = runName(this.#lastMs);
+    const target = targetOf(id);
+    const progress = { done: 0, total: 1 };
+    const { directory } = target;
+    const masterId = context.store.replicaId;
+    const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
+    // Masters that are rebuilt from this backup must not take it for interrupted.
+    const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
+    const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
+      await this.#record(record, mastersOnly, outcome);
+      operation.outcome = outcome;
+      if ("error" in outcome) throw outcome.error;
+      return outcome.result;
+    };
+    const ended = runBackup(context, { id, mastersOnly, target, progress, onMastersSaved }).then(
+      (result) => end({ result }),
+      (error: unknown) => end({ error }),
+    );
+    ended.catch(() => {});
+    const operation: BackupOperation = { id, directory, mastersOnly, progress, ended, outcome: undefined };
+    this.#recent = [...this.#recent, operation].slice(-REMEMBERED);
+    return operation;
+  }
+
+  /** Lets the alarms and messages of these shards of a copy run. */
+  async resume(shardIds: readonly ShardId[]): Promise<void> {
+    const { env, view, access, signal } = this.#context();
+    const hosts = new BackupHosts(view, access, signal, env.timers);
+    try {
+      await resumeShards(env, shardIds, RESUME_MS, (shardId, attempt) => hosts.resume(shardId, attempt, RESUME_MS / 3));
+    } finally {
+      hosts.close();
+    }
+  }
+
+  /** Some keys of the objects of a shard, from one of its replicas. */
+  async someKeys(shardId: ShardId): Promise<string[]> {
+    const { env, view, access, signal } = this.#context();
+    const hosts = new BackupHosts(view, access, signal, env.timers);
+    try {
+      return await hosts.someKeys(shardId, KEYS_MS);
+    } finally {
+      hosts.close();
+    }
+  }
+
+  /** On the leader, in each cycle: records what shard 0 lacks, such as the end of a backup whose master is gone. */
+  settle(): void {
+    const { env } = this.#parts;
+    if (env.now() < this.#settleAtMs || (!this.#results.hasPending && this.history.running === undefined)) return;
+    this.#settleAtMs = Number.POSITIVE_INFINITY;
+    void this.#settle().finally(() => {
+      this.#settleAtMs = env.now() + SETTLE_MS;
+    });
+  }
+
+  async #settle(): Promise<void> {
+    await this.#results.propose();
+    const { running } = this.history;
+    if (running === undefined || running.id === this.running?.id) return;
+    const { peers } = this.#parts;
+    const maker = peers.others().find(({ replicaId }) => replicaId === running.masterId);
+    // A master that has lost the leadership goes on with its backup. A new leader may not have heard it yet.
+    const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
+    if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
+    if (this.history.running?.id !== running.id) return;
+    await this.#record(running, false, { error: `interrupted: master ${running.masterId} has stopped or is cut off` });
+  }
+
+  /** A backup in progress fails. */
+  close(): void {
+    this.#closed.abort(new OpError("DL_ERR_ABORTED", "the master stops"));
+  }
+
+  #context(): BackupContext {
+    const parts = this.#parts;
+    const first = parts.view();
+    if (first === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${parts.store.replicaId} does not lead`);
+    return { ...parts, view: () => parts.view() ?? first, signal: this.#closed.signal };
+  }
+
+  async #record(
+    record: BackupRecord,
+    mastersOnly: boolean,
+    outcome: NonNullable<BackupOperation["outcome"]>,
+  ): Promise<void> {
+    const { env, store } = this.#parts;
+    const atMs = Math.floor(env.wallClockMs());
+    const isComplete = "result" in outcome && outcome.result.failed === 0;
+    const { text, isClean } = "result" in outcome ? textOf(outcome.result) : { text: errorText(outcome.error) };
+    const made = { severity: isClean === true ? "info" : "warning", event: "backup.made" } as const;
+    const event = isComplete ? made : ({ severity: "alert", event: "backup.failed" } as const);
+    const where = record.directory || `download ${record.id}`;
+    if (!mastersOnly) await this.#results.record({ ...record, endedAtMs: atMs, error: isComplete ? "" : text });
+    // The backup is as good without its event, for example after this master has lost the leadership.
+    await store
+      .commit({ kind: "appendEvent", ...event, subject: "", text: `${where}: ${text}`, atMs })
+      .catch((error: unknown) => env.logger.warn({ error: errorText(error) }, "the event of a backup is not recorded"));
+  }
+}
+
+function textOf({ failed, entries, warnings }: BackupResult): { readonly text: string; readonly isClean?: boolean } {
+  const bad = entries.find(({ error }) => error !== "");
+  const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
+  const counts = `${entries.length - failed} of ${entries.length} shards`;
+  return note === undefined ? { text: counts, isClean: true } : { text: `${counts}; ${note}` };
+}
+
+/**
+ * The backups in the `backupDir` of the other masters, for retention. Each master collects backups while it leads, so
+ * the newest ones may be anywhere. A master that does not answer keeps its backups, and they do not count.
+ */
+async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<StoredRun[]> {
+  const warn = ({ replicaId }: MasterState, error: unknown): void =>
+    logger.warn({ master: replicaId, error: errorText(error) }, "old backups stay on a master until the next backup");
+  const remove = async (master: MasterState, id: string): Promise<boolean> => {
+    const { reply, error } = await peers.ask(master, MASTER_SERVICE.removeOwnBackup, { id });
+    if (reply === undefined) warn(master, error);
+    return reply !== undefined;
+  };
+  const runs: StoredRun[] = [];
+  for (const { master, reply, error } of await Promise.all(peers.askEach(MASTER_SERVICE.listOwnBackups, {}))) {
+    if (reply === undefined) warn(master, error);
+    for (const { directory, mastersOnly, state } of reply?.backups ?? []) {
+      const name = path.basename(directory ?? "");
+      if (path.dirname(directory ?? "") !== reply?.base || !isRunName(name) || state === "running") continue;
+      const kind = { mastersOnly: mastersOnly === true, complete: state === "complete" };
+      runs.push({ name, ...kind, remove: () => remove(master, name) });
+    }
+  }
+  return runs;
+}

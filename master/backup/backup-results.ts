@@ -1,0 +1,57 @@
+/**
+ * Records the results of backups of all shards in shard 0 (master/db/state/backups.ts).
+ *
+ * Invariant: a result that shard 0 has not taken, below feature level 4 or for lack of a quorum, counts on this master
+ * all the same, and is proposed again.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import { applyBackupCommand, type BackupHistory, type BackupRecord, supports } from "../db/index.js";
+import type { Store } from "../members/index.js";
+
+export class BackupResults {
+  readonly #env: Env;
+  readonly #store: Store;
+  /** Oldest first. */
+  #pending: readonly BackupRecord[] = [];
+  #proposing: Promise<void> = Promise.resolve();
+
+  constructor(env: Env, store: Store) {
+    this.#env = env;
+    this.#store = store;
+  }
+
+  get history(): BackupHistory {
+    const apply = (history: BackupHistory, backup: BackupRecord) =>
+      applyBackupCommand(history, { kind: "recordBackup", backup });
+    return this.#pending.reduce(apply, this.#store.view().backups);
+  }
+
+  /** True if there are results that shard 0 lacks and can take. */
+  get hasPending(): boolean {
+    return this.#pending.length > 0 && supports(this.#store, "recordBackup");
+  }
+
+  /** Resolves when shard 0 has stored the record, or when this attempt to store the record has failed. */
+  record(backup: BackupRecord): Promise<void> {
+    const ended = this.#pending.filter(({ endedAtMs }) => endedAtMs > 0);
+    const lastComplete = ended.findLast(({ error }) => error === "");
+    this.#pending = [...ended.filter((one) => one === lastComplete || one === ended.at(-1)), backup];
+    return this.propose();
+  }
+
+  /** Proposes the pending results in their order. Never rejects. */
+  propose(): Promise<void> {
+    this.#proposing = this.#proposing.then(async () => {
+      try {
+        for (const backup of this.hasPending ? this.#pending : []) {
+          await this.#store.commit({ kind: "recordBackup", backup });
+          this.#pending = this.#pending.filter((one) => one !== backup);
+        }
+      } catch (error) {
+        this.#env.logger.warn({ error: errorText(error) }, "the result of a backup is not recorded yet");
+      }
+    });
+    return this.#proposing;
+  }
+}

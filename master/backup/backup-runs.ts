@@ -1,0 +1,280 @@
+/**
+ * The runs in a backup directory: their names, their manifests, and the removal of old ones.
+ *
+ * Invariant: a run is removed only if enough newer runs can take its place. A run of shard 0 alone never takes the
+ * place of one with other shards. An incomplete run only takes the place of an incomplete one, and only for its own
+ * shards.
+ */
+import * as path from "node:path";
+import { type Files, readWhole } from "../../shared/files/port.js";
+import { isSafeUint, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+
+export interface BackupEntry {
+  readonly shardId: ShardId;
+  readonly index: number;
+  /** The host that exported it; "" for shard 0. */
+  readonly hostId: string;
+  /** True if this master has read the export back, and found it sound. */
+  readonly checked: boolean;
+  /** Why the export failed or is invalid; empty = it is valid. */
+  readonly error: string;
+}
+
+export interface Manifest {
+  /** Name of the backup's directory. A download has no directory on the master, so this is its only record. */
+  readonly id?: string;
+  readonly deploymentId: number;
+  readonly mastersOnly: boolean;
+  readonly failed: number;
+  readonly entries: readonly BackupEntry[];
+  /** Keyspaces whose exports fit together: each message between their objects is in them once. */
+  readonly consistent: readonly string[];
+  readonly warnings: readonly string[];
+  /** Shards that had been split. Absent if there are none. */
+  readonly retired?: readonly ShardId[];
+}
+
+/** What a manifest of any version says about its run. */
+export interface RunSummary {
+  /** "" before version 0.3. */
+  readonly id: string;
+  readonly deploymentId: number;
+  readonly entries: readonly BackupEntry[];
+  readonly warnings: readonly string[];
+  readonly mastersOnly: boolean;
+  readonly failed: boolean;
+  readonly shardIds: readonly ShardId[];
+  readonly consistent: readonly string[];
+  readonly retired: readonly ShardId[];
+}
+
+export const MANIFEST = "backup.json";
+/** Says what a run should have, until its manifest is written. */
+export const STARTED = "started.json";
+const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
+
+/** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
+export function runName(ms: number): string {
+  const format = new Intl.DateTimeFormat("sv-SE", { timeZone: "UTC", dateStyle: "short", timeStyle: "medium" });
+  const seconds = format.format(ms).replace(" ", "T").replaceAll(":", "-");
+  return `${seconds}-${String(ms % 1_000).padStart(3, "0")}Z`;
+}
+
+export function exportName(shardId: ShardId): string {
+  return `shard-${shardId}`;
+}
+
+export function manifestText(manifest: Manifest): string {
+  return `${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`;
+}
+
+export function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
+  return writeManifestText(files, directory, manifestText(manifest));
+}
+
+export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
+  await writeText(files, directory, MANIFEST, text);
+  await files.remove(path.join(directory, STARTED));
+}
+
+/** What a run is about to save. Shard 0 counts. */
+export interface RunPlan {
+  readonly shards: number;
+  readonly mastersOnly: boolean;
+}
+
+export function writeStarted(files: Files, directory: string, { shards, mastersOnly }: RunPlan): Promise<void> {
+  return writeText(files, directory, STARTED, `${JSON.stringify({ shards, mastersOnly })}\n`);
+}
+
+/** Undefined for a run of a version before 0.4. */
+async function readStarted(files: Files, directory: string): Promise<RunPlan | undefined> {
+  try {
+    const bytes = await readWhole(files, path.join(directory, STARTED));
+    const { shards, mastersOnly }: Record<string, unknown> = JSON.parse(new TextDecoder().decode(bytes));
+    return isSafeUint(shards) ? { shards, mastersOnly: mastersOnly === true } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function writeText(files: Files, directory: string, name: string, text: string): Promise<void> {
+  const bytes = new TextEncoder().encode(text);
+  const handle = await files.open(path.join(directory, name), { create: true });
+  try {
+    await handle.write(bytes, 0);
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+  await files.syncDirectory(directory);
+}
+
+/** Undefined if the run has no readable manifest: it was interrupted, or is in progress. */
+export async function readManifest(files: Files, directory: string): Promise<RunSummary | undefined> {
+  const bytes = await readWhole(files, path.join(directory, MANIFEST)).catch(() => undefined);
+  return bytes && parseManifest(new TextDecoder().decode(bytes));
+}
+
+/** Undefined if the text is not a manifest. */
+export function parseManifest(text: string): RunSummary | undefined {
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const fields: Record<string, unknown> = Object(parsed);
+  const { id, deploymentId, failed, mastersOnly, retired } = fields;
+  if (!Array.isArray(fields["entries"])) return undefined;
+  const entries = fields["entries"].flatMap(entryOf);
+  const shardIds = entries.map(({ shardId }) => shardId);
+  // Versions 0.1 and 0.2 do not record the option.
+  const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
+  const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter((one) => typeof one === "string") : []);
+  return {
+    id: typeof id === "string" ? id : "",
+    deploymentId: isSafeUint(deploymentId) ? deploymentId : 0,
+    mastersOnly: onlyShard0 && mastersOnly !== false,
+    failed: failed !== 0,
+    entries,
+    shardIds,
+    consistent: texts(fields["consistent"]),
+    warnings: texts(fields["warnings"]),
+    retired: Array.isArray(retired) ? retired.filter(isSafeUint) : [],
+  };
+}
+
+function entryOf(entry: unknown): BackupEntry[] {
+  const { shardId, index, hostId, checked, error }: Record<string, unknown> = Object(entry);
+  if (!isSafeUint(shardId)) return [];
+  const text = (value: unknown): string => (typeof value === "string" ? value : "");
+  const found = { index: isSafeUint(index) ? index : 0, checked: checked === true };
+  return [{ shardId, hostId: text(hostId), ...found, error: text(error) }];
+}
+
+/** One stored backup. `state` is "complete", "failed" or "interrupted"; no export was read for it. */
+export interface ListedRun {
+  readonly id: string;
+  readonly directory: string;
+  readonly state: string;
+  readonly mastersOnly: boolean;
+  readonly saved: number;
+  /** 0 if an interrupted run does not say how many it should have. */
+  readonly shards: number;
+}
+
+/** The backup in this directory, or else those up to `depth` levels below it, oldest first. */
+export async function listRuns(files: Files, directory: string, depth = 2): Promise<ListedRun[]> {
+  const names = await files.list(directory);
+  const present = names.filter((name) => /^shard-\d+$/.test(name));
+  const name = path.basename(directory);
+  if (names.includes(MANIFEST) || names.includes(STARTED) || present.length > 0 || RUN_NAME.test(name)) {
+    const manifest = await readManifest(files, directory);
+    const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
+    const saved = manifest?.entries.filter(isSaved).length ?? present.length;
+    const plan = manifest ? { ...manifest, shards: manifest.entries.length } : await readStarted(files, directory);
+    const { shards = 0, mastersOnly = false } = plan ?? {};
+    const state = manifest === undefined ? "interrupted" : manifest.failed || saved < shards ? "failed" : "complete";
+    return [{ id: manifest?.id || name, directory, state, mastersOnly, saved, shards }];
+  }
+  const runs: ListedRun[] = [];
+  for (const below of depth === 0 ? [] : names) {
+    // A file, or a directory of somebody else.
+    runs.push(...(await listRuns(files, path.join(directory, below), depth - 1).catch(() => [])));
+  }
+  return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
+}
+
+/** The run that has just been made. */
+export interface NewRun {
+  readonly name: string;
+  readonly mastersOnly: boolean;
+  /** Number of runs of its kind to keep, including itself. */
+  readonly keep: number;
+}
+
+/** A run that retention counts, and may remove. Several masters may have a run of one name. */
+export interface StoredRun {
+  readonly name: string;
+  readonly mastersOnly: boolean;
+  readonly complete: boolean;
+  /** Resolves to false if it is still there. */
+  remove(): Promise<boolean>;
+}
+
+export function isRunName(name: string): boolean {
+  return RUN_NAME.test(name);
+}
+
+/**
+ * After a complete run: removes what is older than the runs to keep, here and `elsewhere`, and returns the names. The
+ * new run counts as the newest whatever its name is, because the clock may have been set back.
+ */
+export async function prune(
+  files: Files,
+  base: string,
+  made: NewRun,
+  elsewhere: readonly StoredRun[] = [],
+): Promise<string[]> {
+  const all = [...(await runsIn(files, base)), ...elsewhere];
+  const names = [...new Set(all.map(({ name }) => name))].filter((name) => name !== made.name);
+  const pruned: string[] = [];
+  let kept = 1;
+  for (const name of names.sort().reverse()) {
+    const runs = all.filter((run) => run.name === name && (run.mastersOnly || !made.mastersOnly));
+    if (kept >= made.keep) {
+      let isGone = runs.length > 0;
+      for (const run of runs) isGone = (await run.remove()) && isGone;
+      if (isGone) pruned.push(name);
+    } else if (runs.some((run) => run.complete && run.mastersOnly === made.mastersOnly)) kept += 1;
+  }
+  return pruned;
+}
+
+/**
+ * After a failed run: removes the incomplete runs beyond the number to keep, so that a lasting failure does not fill
+ * the disk. A run stays if it has the newest export of a shard, or the newest one without an error.
+ */
+export async function pruneIncomplete(files: Files, base: string, made: NewRun): Promise<string[]> {
+  const runs = (await runsIn(files, base)).reverse();
+  const newestFirst = [
+    ...runs.filter(({ name }) => name === made.name),
+    ...runs.filter(({ name }) => name !== made.name),
+  ];
+  const [present, sound] = [new Set<string>(), new Set<string>()];
+  const pruned: string[] = [];
+  let kept = 0;
+  for (const run of newestFirst) {
+    const isCounted = !run.complete && run.mastersOnly === made.mastersOnly;
+    const isReplaced = run.present.every((name) => present.has(name)) && run.sound.every((name) => sound.has(name));
+    if (isCounted && isReplaced && kept >= made.keep) {
+      await run.remove();
+      pruned.push(run.name);
+      continue;
+    }
+    if (isCounted) kept += 1;
+    for (const name of run.present) present.add(name);
+    for (const name of run.sound) sound.add(name);
+  }
+  return pruned;
+}
+
+/** Oldest first. `present` are the names of a run's exports, and `sound` those that its manifest vouches for. */
+async function runsIn(files: Files, base: string) {
+  const runs: (StoredRun & { readonly present: readonly string[]; readonly sound: readonly string[] })[] = [];
+  for (const name of (await files.list(base)).filter(isRunName)) {
+    const directory = path.join(base, name);
+    const manifest = await readManifest(files, directory);
+    const names = new Set(await files.list(directory).catch(() => []));
+    const present = [...names].filter((one) => /^shard-\d+$/.test(one));
+    const hasData = [...names].some((one) => /^shard-[1-9]/.test(one));
+    const mastersOnly = (manifest ?? (await readStarted(files, directory)))?.mastersOnly ?? !hasData;
+    const saved = (manifest?.entries ?? []).filter(({ error }) => error === "").map((e) => exportName(e.shardId));
+    // A removal that was interrupted may have left the manifest.
+    const sound = saved.filter((one) => names.has(one));
+    const complete = manifest?.failed === false && sound.length === manifest.entries.length;
+    runs.push({ name, mastersOnly, complete, present, sound, remove: () => files.remove(directory).then(() => true) });
+  }
+  return runs;
+}

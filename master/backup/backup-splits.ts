@@ -1,0 +1,59 @@
+/**
+ * Keeps backups and splits apart. A backup has the ranges of each keyspace in its export of shard 0, so no range may
+ * change while the other shards are exported. Masters that are rebuilt from a state with an open split would abort a
+ * split that may have been published since.
+ */
+import { type Env, pause } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { isSplitOpen, type MasterView, openSplits, type SplitRecord } from "../db/index.js";
+import type { BackupEntry, RunSummary } from "./backup-runs.js";
+
+const POLL_MS = 50;
+
+type Splits = Pick<MasterView, "splits">;
+
+/** Resolves when no split is open, or at `untilMs`. Masters begin none while a backup runs. */
+export async function untilUnsplit(
+  { env, signal }: { readonly env: Pick<Env, "now" | "timers">; readonly signal: AbortSignal },
+  db: () => Splits,
+  untilMs: number,
+): Promise<void> {
+  while (openSplits(db()).length > 0 && env.now() < untilMs) {
+    await pause(env.timers, POLL_MS, signal);
+    signal.throwIfAborted();
+  }
+}
+
+/** The splits that were open at any time between two states. */
+export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
+  const hasBegun = ({ shardId, splitId }: SplitRecord): boolean => before.splits.get(shardId)?.splitId !== splitId;
+  return [...[...before.splits.values()].filter(isSplitOpen), ...[...after.splits.values()].filter(hasBegun)];
+}
+
+/** Fails the exports that these splits make unusable: the exports of shard 0, of the parents and of the children. */
+export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
+  const isPart = ({ shardId, children }: SplitRecord): boolean =>
+    [MASTER_SHARD, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);
+  const split = entry.error === "" ? splits.find(isPart) : undefined;
+  if (split === undefined) return entry;
+  const advice = `repeat the backup when operation ${split.splitId} has ended`;
+  return { ...entry, error: `exported while shard ${split.shardId} was being split; ${advice}` };
+}
+
+/**
+ * Throws DL_ERR_REJECTED if a split since the backup has retired or made this shard. A parent that came back with its
+ * objects would take commands beside its children. `childrenOf` has the children of each shard that is retired now.
+ */
+export function checkNotSplitSince(
+  shardId: ShardId,
+  childrenOf: ReadonlyMap<ShardId, readonly ShardId[]>,
+  { retired = [] }: Partial<Pick<RunSummary, "retired">> = {},
+): void {
+  for (const [parent, children] of childrenOf) {
+    if (retired.includes(parent) || (parent !== shardId && !children.includes(shardId))) continue;
+    const what = `the backup is from before the split of shard ${parent}, so shard ${shardId} cannot return to it`;
+    const advice = "take a later backup, or restore the whole keyspace with --keyspace <name> --as <new name>";
+    throw new OpError("DL_ERR_REJECTED", `${what}: ${advice}`);
+  }
+}

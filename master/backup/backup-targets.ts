@@ -1,0 +1,165 @@
+/** Where a backup goes: into a directory of the master, or through the master to the caller. */
+import * as path from "node:path";
+import { EXPORTED_SNAPSHOT, readChunks, SnapshotReader, writeExport } from "../../nodehost/backups.js";
+import type { Env } from "../../shared/env/env.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { LIMITS } from "../../shared/limits.js";
+import { type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import type { Source } from "./backup-hosts.js";
+import {
+  exportName,
+  type Manifest,
+  manifestText,
+  prune,
+  pruneIncomplete,
+  type RunPlan,
+  type StoredRun,
+  writeManifest,
+  writeStarted,
+} from "./backup-runs.js";
+import { checkExport } from "./restore-test.js";
+
+export interface BackupTarget {
+  /** "" for a download. */
+  readonly directory: string;
+  /** Number of shards that are saved at the same time. */
+  readonly atOnce: number;
+  begin(plan: RunPlan): Promise<void>;
+  /** Saves and checks one shard, in place of an earlier attempt. */
+  save(shardId: ShardId, source: Source): Promise<Index>;
+  /** Resolves to the older backups that it has removed. */
+  finish(manifest: Manifest): Promise<readonly string[]>;
+  /** Throws if nobody takes the backup any more. */
+  checkWanted(): void;
+}
+
+export interface DirectoryRun {
+  readonly id: string;
+  readonly keep: number;
+  /** Lists the runs on other masters that count among those to keep. */
+  readonly elsewhere?: (() => Promise<readonly StoredRun[]>) | undefined;
+}
+
+/** `base` has the backups of the deployment. The master collects the exports there, so hosts need no access to it. */
+export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryRun): BackupTarget {
+  const files = createRealFiles();
+  const directory = path.join(base, id);
+  return {
+    directory,
+    atOnce: 4,
+    async begin(plan) {
+      try {
+        await files.makeDirectory(directory);
+        await writeStarted(files, directory, plan);
+      } catch (error) {
+        await files.remove(directory).catch(() => {});
+        throw new OpError("DL_ERR_INVALID_ARGUMENT", `the master cannot create ${directory}: ${errorText(error)}`);
+      }
+    },
+    async save(shardId, source) {
+      const exportPath = path.join(directory, exportName(shardId));
+      await files.remove(exportPath);
+      const index = await collect(files, exportPath, source);
+      try {
+        const found = await readBack(env, files, exportPath, shardId);
+        if (found === index) return index;
+        throw new OpError("DL_ERR_REJECTED", `${exportPath} has index ${found}, expected ${index}`);
+      } catch (error) {
+        await files.remove(exportPath);
+        throw error;
+      }
+    },
+    async finish(manifest) {
+      const made = { name: id, mastersOnly: manifest.mastersOnly, keep };
+      await writeManifest(files, directory, manifest).catch(async (error: unknown) => {
+        // Earlier failures may be what has filled the disk.
+        await pruneIncomplete(files, base, made);
+        throw error;
+      });
+      if (manifest.failed > 0) return await pruneIncomplete(files, base, made);
+      return await prune(files, base, made, Number.isFinite(keep) ? await elsewhere?.() : []);
+    },
+    checkWanted() {},
+  };
+}
+
+/** Writes an export at the pace of the disk, one piece at a time. Resolves to its index. */
+async function collect(files: Files, exportPath: string, source: Source): Promise<Index> {
+  const parts = source.stream()[Symbol.asyncIterator]();
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (let part = await parts.next(); part.done !== true; part = await parts.next()) yield part.value.data;
+  }
+  try {
+    const first = await parts.next();
+    if (first.done === true) throw new OpError("DL_ERR_MALFORMED", "the host has sent an empty export");
+    return (await writeExport(files, exportPath, JSON.parse(first.value.description), chunks())).index;
+  } finally {
+    await parts.return?.();
+  }
+}
+
+/** Checks every block of a stored export, and resolves to its index. Shard 0 is also restored as a test. */
+async function readBack(env: Env, files: Files, exportPath: string, shardId: ShardId): Promise<Index> {
+  if (shardId === MASTER_SHARD) return await checkExport(env, exportPath, shardId);
+  const file = path.join(exportPath, EXPORTED_SNAPSHOT);
+  const reader = new SnapshotReader(readChunks(files, file, LIMITS.backupPieceBytes), env.crc32, file);
+  return (await reader.verify()).header.index;
+}
+
+/** One message of a download; see BackupPart in proto/backups.proto. */
+export interface DownloadPart {
+  readonly shardId?: ShardId;
+  readonly description?: string;
+  readonly data?: Uint8Array;
+  readonly isSaved?: boolean;
+  readonly manifest?: string;
+}
+
+/** Nothing is stored on the way. Each shard is sent completely before the next, at the pace of the caller. */
+export function downloadTarget(
+  env: Env,
+  offer: (part: DownloadPart) => Promise<void>,
+  left: AbortSignal,
+): BackupTarget {
+  let stall: OpError | undefined;
+  const send = (part: DownloadPart): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const timer = env.timers.after(LIMITS.backupStallMs, () => {
+        stall = new OpError("DL_ERR_ABORTED", `the caller has not read the download for ${LIMITS.backupStallMs} ms`);
+        reject(stall);
+      });
+      offer(part)
+        .finally(() => timer.cancel())
+        .then(resolve, () => reject(interrupted()));
+    });
+  return {
+    directory: "",
+    atOnce: 1,
+    begin: () => send({}),
+    async save(shardId, source) {
+      async function* relayed(): AsyncGenerator<Uint8Array> {
+        for await (const { description, data } of source.stream()) {
+          await send({ shardId, description, data });
+          if (data.length > 0) yield data;
+        }
+      }
+      const { header } = await new SnapshotReader(relayed(), env.crc32, `the export of shard ${shardId}`).verify();
+      await send({ shardId, isSaved: true });
+      return header.index;
+    },
+    async finish(manifest) {
+      await send({ manifest: manifestText(manifest) });
+      return [];
+    },
+    checkWanted() {
+      if (stall !== undefined) throw stall;
+      if (left.aborted) throw interrupted();
+    },
+  };
+}
+
+function interrupted(): OpError {
+  return new OpError("DL_ERR_ABORTED", "the download was interrupted");
+}

@@ -1,0 +1,255 @@
+/**
+ * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports shard
+ * 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects are
+ * exported from states that fit together (keyspace-cut.ts).
+ *
+ *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
+ *                                     /started.json          until the end: how many shards it should have
+ *                                     /backup.json           written last: contents and failures
+ *
+ * Invariants: the exports of a keyspace that counts as consistent all come from one cut. A backup that has not failed
+ * overlaps no split (backup-splits.ts).
+ */
+import type { ClientAccess } from "../../shared/client/index.js";
+import { type Env, pause } from "../../shared/env/env.js";
+import { errorText, isOpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import { FEATURES, shardSupports, versionOfLevel } from "../../shared/types/features.js";
+import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { isRestoring, type MasterView, retirementOf } from "../db/index.js";
+import type { Store } from "../members/index.js";
+import type { PlanView } from "../plan/index.js";
+import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
+import type { BackupEntry } from "./backup-runs.js";
+import { splitsBetween, spoiledBy, untilUnsplit } from "./backup-splits.js";
+import type { BackupTarget } from "./backup-targets.js";
+import { type Cut, cutKeyspace } from "./keyspace-cut.js";
+import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
+
+export interface BackupOptions {
+  /** An absolute path. */
+  readonly directory: string;
+  /**
+   * True if the directory is the setting `backupDir`. The backups in the `backupDir` of the other masters then count
+   * towards the number to keep.
+   */
+  readonly isBackupDir?: boolean;
+  /** Number of complete runs of this kind to keep, including this one. */
+  readonly keep: number;
+  /** Back up shard 0 only. */
+  readonly mastersOnly: boolean;
+}
+
+export interface BackupResult {
+  readonly directory: string;
+  readonly entries: readonly BackupEntry[];
+  readonly failed: number;
+  /** Older runs that were removed. */
+  readonly pruned: readonly string[];
+  /** What a restore may get wrong, although the backup has not failed. */
+  readonly warnings: readonly string[];
+}
+
+export interface BackupContext {
+  readonly env: Env;
+  readonly store: Store;
+  /** The newest view, because hosts come and go during a backup. */
+  readonly view: () => PlanView;
+  /** Credentials for calls to hosts. */
+  readonly access: ClientAccess;
+  readonly signal: AbortSignal;
+}
+
+export interface BackupJob {
+  readonly id: string;
+  readonly mastersOnly: boolean;
+  readonly target: BackupTarget;
+  /** The backup updates it. */
+  readonly progress: { done: number; total: number };
+  /** Called when shard 0 is exported. What it commits is not in the backup. */
+  readonly onMastersSaved: () => void;
+}
+
+interface Run extends BackupContext, BackupJob {
+  readonly hosts: BackupHosts;
+  readonly consistent: string[];
+  readonly warnings: string[];
+  readonly tried: Set<ShardId>;
+}
+
+/** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
+const ATTEMPTS = 3;
+/** How long an attempt waits for a replica that is saving another snapshot or for a split, and how often it asks. */
+const BUSY_MS = 60_000;
+const BUSY_POLL_MS = 250;
+
+/** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
+export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
+  const { id, mastersOnly, target, progress } = job;
+  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
+  const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
+  const { consistent, warnings } = run;
+  const { db, entry } = await exportMasters(run);
+  job.onMastersSaved();
+  const shards = shardsOf(db, mastersOnly);
+  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
+  progress.total = 1 + single.size;
+  if (single.size < shards.length)
+    warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
+  // A retired shard is saved like any other. It has no objects, and clients that lag still call it.
+  const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
+  const exported = [entry];
+  try {
+    for (const keyspace of linkedKeyspaces(db)) {
+      if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
+      for (const shardId of keyspace.shardIds) single.delete(shardId);
+      exported.push(...(await exportKeyspace(run, keyspace)));
+    }
+    exported.push(...(await exportShards(run, [...single])));
+  } finally {
+    hosts.close();
+  }
+  const splits = splitsBetween(db, context.store.view());
+  const entries = exported.map((one) => spoiledBy(splits, one)).sort((a, b) => a.shardId - b.shardId);
+  const failed = entries.filter(({ error }) => error !== "").length;
+  const pruned = await target.finish({
+    ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
+    consistent: consistent.filter((name) => !splits.some(({ keyspace }) => keyspace === name)),
+    ...(retired.length > 0 && { retired }),
+  });
+  return { directory: target.directory, entries, failed, pruned, warnings };
+}
+
+/** Makes a backup of shard 0 and of one shard, as the replica on this host has it. Rejects if either export fails. */
+export async function backUpReplica(
+  context: BackupContext,
+  target: BackupTarget,
+  { shardId, hostId }: { readonly shardId: ShardId; readonly hostId: HostId },
+): Promise<void> {
+  const { env, view, access, signal, store } = context;
+  const hosts = new BackupHosts(view, access, signal, env.timers);
+  const save = async (id: ShardId, source: Source): Promise<BackupEntry> => {
+    const index = await saveWhenFree({ env, target, signal }, id, source);
+    return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };
+  };
+  try {
+    await target.begin({ shards: 2, mastersOnly: false });
+    const entries = [await save(MASTER_SHARD, mastersSource(context)), await save(shardId, hosts.on(shardId, hostId))];
+    const warnings = [`it has only shard ${shardId}, as the replica on host ${hostId} had it`];
+    const { deploymentId } = store.view();
+    await target.finish({ deploymentId, mastersOnly: false, failed: 0, entries, consistent: [], warnings });
+  } finally {
+    hosts.close();
+  }
+}
+
+function shardsOf(db: MasterView, mastersOnly: boolean) {
+  return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
+}
+
+/** Begins the target. `db` has the splits and ranges that the export of shard 0 has, unless a split stays open. */
+async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
+  const { env, store, target, progress, mastersOnly } = run;
+  const untilMs = env.now() + BUSY_MS;
+  for (let attempt = 1; ; attempt++) {
+    await untilUnsplit(run, () => store.view(), untilMs);
+    const db = store.view();
+    progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isRestoring(shard)).length;
+    if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
+    const entry = await exportShard(run, MASTER_SHARD, () => mastersSource(run));
+    // A split that was proposed just before the backup began may have been applied since.
+    const isSettled = splitsBetween(db, store.view()).length === 0;
+    if (isSettled || attempt === ATTEMPTS || env.now() >= untilMs) return { db, entry };
+  }
+}
+
+function mastersSource({ store: { host } }: BackupContext): Source {
+  return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
+}
+
+/** Exports each shard from its pin, or else as it is now. */
+async function exportShards(
+  run: Run,
+  shardIds: readonly ShardId[],
+  pins?: ReadonlyMap<ShardId, Source>,
+): Promise<BackupEntry[]> {
+  const one = async (shardId: ShardId): Promise<BackupEntry> => {
+    const pin = pins?.get(shardId);
+    if (pin !== undefined) return await exportShard(run, shardId, () => pin);
+    const failedOn: string[] = [];
+    for (;;) {
+      const entry = await exportShard(run, shardId, () => run.hosts.present(shardId, failedOn));
+      failedOn.push(entry.hostId);
+      if (entry.error === "" || failedOn.length === ATTEMPTS || !run.hosts.hasOther(shardId, failedOn)) return entry;
+    }
+  };
+  const { atOnce } = run.target;
+  const entries: BackupEntry[] = [];
+  for (let at = 0; at < shardIds.length; at += atOnce) {
+    entries.push(...(await Promise.all(shardIds.slice(at, at + atOnce).map(one))));
+  }
+  return entries;
+}
+
+async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Promise<BackupEntry> {
+  let source: Source | undefined;
+  try {
+    source = choose();
+    const index = await saveWhenFree(run, shardId, source);
+    return { shardId, hostId: source.hostId, index, checked: true, error: "" };
+  } catch (error) {
+    run.signal.throwIfAborted();
+    run.target.checkWanted();
+    return { shardId, hostId: source?.hostId ?? "", index: 0, checked: false, error: errorText(error) };
+  } finally {
+    run.progress.done = run.tried.add(shardId).size;
+  }
+}
+
+/** A replica makes one snapshot at a time, and it may be the only one of its shard. */
+async function saveWhenFree(
+  { env, target, signal }: Pick<Run, "env" | "target" | "signal">,
+  shardId: ShardId,
+  source: Source,
+): Promise<Index> {
+  const untilMs = env.now() + BUSY_MS;
+  for (;;) {
+    try {
+      return await target.save(shardId, source);
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY" || env.now() >= untilMs) throw error;
+    }
+    await pause(env.timers, BUSY_POLL_MS, signal);
+    signal.throwIfAborted();
+    target.checkWanted();
+  }
+}
+
+/**
+ * A pin is lost with its host, and a later state of that shard would not fit the others. So the whole keyspace is cut
+ * again. Shards that cannot be pinned together are exported all the same, because their data is better than none.
+ */
+async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
+  const { name, shardIds } = keyspace;
+  const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
+  const cut: Cut<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
+    ? await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
+    : { kind: "unsupported" };
+  if (cut.kind === "pinned") {
+    const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
+      for (const pin of cut.pins.values()) pin.close();
+    });
+    if (entries.every(({ error }) => error === "")) run.consistent.push(name);
+    else if (cut.pins.size > 0 && attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);
+    return entries;
+  }
+  const entries = await exportShards(run, shardIds);
+  if (cut.kind === "unsupported") {
+    const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.objectsOf03)} or later`;
+    const what = "if it holds objects, a restore may lose messages between them, or repeat some";
+    run.warnings.push(`the shards of keyspace ${name} are not saved at the same time until ${needed}: ${what}`);
+    return entries;
+  }
+  const error = `exported, but not at the same time as the rest of keyspace ${name}; repeat the backup: ${cut.why}`;
+  return entries.map((entry) => (entry.error === "" ? { ...entry, error } : entry));
+}

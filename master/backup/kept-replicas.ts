@@ -1,0 +1,123 @@
+/**
+ * Keeps the state of replicas that a scrub is about to replace. The majority may be the wrong side, for example after a
+ * repair has copied a leader that had diverged. The leading master stores each replica as a backup of its shard, which
+ * `restore --as` reads:
+ *
+ *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
+ *
+ * Invariants: a replica is quarantined only after its state is stored and checked. Only an operator deletes the state of
+ * a replica that was quarantined. Hosts take part as in any backup, so their version does not matter.
+ */
+import * as path from "node:path";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
+import { targetOf } from "../../shared/types/membership.js";
+import type { Command } from "../db/index.js";
+import type { PlanView } from "../plan/index.js";
+import { type BackupContext, backUpReplica } from "./backup.js";
+import type { Source } from "./backup-hosts.js";
+import { runName } from "./backup-runs.js";
+import { type BackupTarget, directoryTarget } from "./backup-targets.js";
+
+export interface KeptReplicasOptions extends Pick<BackupContext, "env" | "store" | "access"> {
+  /** Undefined while this master does not lead. */
+  readonly view: () => PlanView | undefined;
+  readonly files: Files;
+  readonly dataDir: string;
+  /** Names this master in the event. */
+  readonly raftAddress: string;
+}
+
+type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
+
+/** What stays free for the master's own log, and for a host on the same disk: the smaller of the two. */
+const SPARED = { bytes: 2 ** 30, share: 0.1 };
+const CHECK_EVERY_BYTES = 4 * 2 ** 20;
+
+export class KeptReplicas {
+  readonly #options: KeptReplicasOptions;
+  readonly #abort = new AbortController();
+
+  constructor(options: KeptReplicasOptions) {
+    this.#options = options;
+  }
+
+  /** Stores the replicas, and then commits the command with their place in its reason. Rejects if either fails. */
+  async quarantine(command: Quarantine): Promise<number> {
+    const { store, raftAddress } = this.#options;
+    const directories: string[] = [];
+    let isProposed = false;
+    try {
+      for (const replicaId of command.replicaIds) {
+        const target = this.#targetOf(command, replicaId);
+        directories.push(target.directory);
+        await this.#keep(command, replicaId, target);
+      }
+      isProposed = true;
+      const place = `their data is kept on master ${raftAddress} in ${directories.join(" and ")}`;
+      return await store.commit({ ...command, reason: `${place}; ${command.reason}` });
+    } catch (error) {
+      // A command whose outcome is unknown may still be applied.
+      if (!isProposed || (isOpError(error) && error.outcome === "rejected")) {
+        for (const directory of directories) await this.#discard(directory);
+      }
+      throw error;
+    }
+  }
+
+  close(): void {
+    this.#abort.abort();
+  }
+
+  async #keep({ shardId }: Quarantine, replicaId: ReplicaId, target: BackupTarget): Promise<void> {
+    const { env, store, access } = this.#options;
+    const view = (): PlanView => {
+      const found = this.#options.view();
+      if (found === undefined) throw new OpError("DL_ERR_NOT_LEADER", "this master is no longer the leader");
+      return found;
+    };
+    try {
+      const membership = view().db.shards.get(shardId)?.confirmed;
+      const hostId = (membership && targetOf(membership, replicaId)) ?? "";
+      await backUpReplica({ env, store, access, view, signal: this.#abort.signal }, target, { shardId, hostId });
+    } catch (error) {
+      throw new OpError("DL_ERR_REJECTED", `the data of replica ${replicaId} cannot be kept: ${errorText(error)}`);
+    }
+  }
+
+  /** Never rejects, so that it hides no earlier error. */
+  async #discard(directory: string): Promise<void> {
+    const { files, env } = this.#options;
+    await files.remove(directory).catch((error: unknown) => {
+      env.logger.warn({ directory, error: errorText(error) }, "cannot remove the backup of a replica that stays");
+    });
+  }
+
+  #targetOf({ shardId, atMs }: Quarantine, replicaId: ReplicaId): BackupTarget {
+    const { env, dataDir } = this.#options;
+    const id = `${runName(atMs)}-shard-${shardId}-replica-${replicaId}`;
+    const target = directoryTarget(env, path.resolve(dataDir, "diverged"), { id, keep: Number.POSITIVE_INFINITY });
+    return {
+      ...target,
+      save: (saved, source) => target.save(saved, { ...source, stream: () => this.#bounded(source) }),
+    };
+  }
+
+  /** The disk of a master may be much smaller than a shard. */
+  async *#bounded(source: Source): ReturnType<Source["stream"]> {
+    const { files, dataDir } = this.#options;
+    let uncheckedBytes = CHECK_EVERY_BYTES;
+    for await (const part of source.stream()) {
+      uncheckedBytes += part.data.length;
+      if (uncheckedBytes >= CHECK_EVERY_BYTES) {
+        uncheckedBytes = 0;
+        const space = await files.space?.(dataDir);
+        if (space !== undefined && space.freeBytes < Math.min(SPARED.bytes, SPARED.share * space.sizeBytes)) {
+          throw new OpError("DL_ERR_DISK_FULL", `it does not fit into ${dataDir} of the leading master`);
+        }
+      }
+      yield part;
+    }
+  }
+}

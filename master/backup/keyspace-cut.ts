@@ -1,0 +1,132 @@
+/**
+ * Pins the states of all shards of a keyspace so that they fit together: each message between objects is either still
+ * with its sender or has arrived, and none has arrived that was not sent.
+ *
+ * Every shard commits a hold, during which it takes no messages from other shards. Commands go on, and what they send
+ * waits in the outboxes. Then each state is pinned, and then the holds are released.
+ *
+ * Invariants:
+ * - No state is pinned before all shards hold. Otherwise a shard could still take a message that its sender, already
+ *   pinned, has sent since.
+ * - No hold ends before all states are pinned. Otherwise a shard, already pinned, could take a message, and its sender
+ *   would be pinned without it. A hold also ends by itself, in case this master dies; `release` tells if it has.
+ */
+
+import { backoffMs } from "../../shared/backoff.js";
+import { type Env, pause } from "../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { ShardId } from "../../shared/types/ids.js";
+
+export interface Pin {
+  close(): unknown;
+}
+
+/** Each call is one attempt, which ends by itself. `attempt` counts from 0, so that repeats can go to other hosts. */
+export interface CutPort<P extends Pin> {
+  hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
+  /** The state must have everything that was acknowledged before the call, also on a follower. */
+  pin(shardId: ShardId, attempt: number): Promise<P>;
+  /** Resolves to true if the hold has lasted until now. */
+  release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
+}
+
+export type Cut<P> =
+  /** Shards that hold no objects have no pin. The caller closes the pins. */
+  | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
+  /** A shard does not use feature level 3 yet. */
+  | { readonly kind: "unsupported" }
+  | { readonly kind: "failed"; readonly why: string };
+
+const RETRY_MS = 50;
+const RETRY_MAX_MS = 500;
+
+type Clock = Pick<Env, "now" | "timers">;
+
+/** The results of one step by shard, and the last errors of the shards that have none. */
+interface Step<T> {
+  readonly done: Map<ShardId, T>;
+  readonly failed: Map<ShardId, unknown>;
+}
+
+/** Holding may take the first third of `holdMs`, and pinning the second. */
+export async function cutKeyspace<P extends Pin>(
+  env: Clock & Pick<Env, "random">,
+  port: CutPort<P>,
+  shardIds: readonly ShardId[],
+  holdMs: number,
+): Promise<Cut<P>> {
+  const id = env.random.hex(16);
+  const beganMs = env.now();
+  const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
+  const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
+  const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
+  // A keyspace of another app does not depend on a shard that is silent.
+  if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
+  const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
+  const toPin = notHeld.length === 0 ? ofObjects : [];
+  const pinned = await onAll(env, toPin, beganMs + (holdMs * 2) / 3, (shardId, n) => port.pin(shardId, n));
+  // A hold that got no answer may be in force all the same. After a failure one attempt is enough: holds also expire.
+  const isWhole = pinned.done.size === ofObjects.length;
+  const release = (shardId: ShardId, attempt: number) => port.release(shardId, id, attempt);
+  const released = await onAll(env, ofObjects, isWhole ? beganMs + holdMs : 0, release);
+  const broken = [...released.done].filter(([, lasted]) => !lasted).map(([shardId]) => [shardId, BROKEN] as const);
+  const why =
+    problem("could not hold back messages", notHeld) ??
+    problem("could not pin its state", [...pinned.failed]) ??
+    problem("did not confirm that it held back messages", [...released.failed]) ??
+    problem("took messages too early", broken);
+  if (why === undefined) return { kind: "pinned", pins: pinned.done };
+  for (const pin of pinned.done.values()) pin.close();
+  const isOld = notHeld.length > 0 && notHeld.every(([, error]) => hasCode(error, "DL_ERR_VERSION"));
+  return isOld ? { kind: "unsupported" } : { kind: "failed", why };
+}
+
+/** Repeats `resume` for each shard until `withinMs` have passed. Shards that hold no objects need none. */
+export async function resumeShards(
+  env: Clock,
+  shardIds: readonly ShardId[],
+  withinMs: number,
+  resume: (shardId: ShardId, attempt: number) => Promise<void>,
+): Promise<void> {
+  const { failed } = await onAll(env, shardIds, env.now() + withinMs, resume);
+  const why = problem(
+    "is still paused",
+    [...failed].filter(([, error]) => !hasCode(error, "DL_ERR_INVALID_OPERATION")),
+  );
+  if (why !== undefined) throw new OpError("DL_ERR_REJECTED", `${why}; repeat the command`);
+}
+
+const BROKEN = "its hold has expired, or another backup has replaced it";
+
+function problem(what: string, failures: readonly (readonly [ShardId, unknown])[]): string | undefined {
+  const [first] = failures;
+  if (first === undefined) return undefined;
+  const others = failures.length === 1 ? "" : `, like ${failures.length - 1} more`;
+  return `shard ${first[0]} ${what}${others}: ${errorText(first[1])}`;
+}
+
+function hasCode(error: unknown, code: string): boolean {
+  return isOpError(error) && error.code === code;
+}
+
+/** Calls all shards at once, and repeats each failed call until `endMs`. */
+async function onAll<T>(
+  env: Clock,
+  shardIds: readonly ShardId[],
+  endMs: number,
+  call: (shardId: ShardId, attempt: number) => Promise<T>,
+): Promise<Step<T>> {
+  const step: Step<T> = { done: new Map(), failed: new Map() };
+  const repeat = async (shardId: ShardId): Promise<unknown> => {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return step.done.set(shardId, await call(shardId, attempt));
+      } catch (error) {
+        if (env.now() >= endMs || hasCode(error, "DL_ERR_INVALID_OPERATION")) return step.failed.set(shardId, error);
+      }
+      await pause(env.timers, backoffMs(RETRY_MS, RETRY_MAX_MS, attempt));
+    }
+  };
+  await Promise.all(shardIds.map(repeat));
+  return step;
+}

@@ -1,0 +1,18 @@
+/** Finds the keyspaces whose shards may send messages to each other, and so depend on each other's history. */
+import { builtinApps } from "../../nodehost/apps/index.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { MasterView } from "../db/index.js";
+
+export interface Linked {
+  readonly name: string;
+  readonly shardIds: readonly ShardId[];
+}
+
+/** Masters know an app only by its name, so every app that is not built in may be one of objects. */
+export function linkedKeyspaces({ keyspaces, shards }: Pick<MasterView, "keyspaces" | "shards">): Linked[] {
+  const builtIn = new Set(builtinApps().map(({ name }) => name));
+  return [...keyspaces.values()].flatMap(({ name, spec, ranges }) => {
+    const shardIds = ranges.map(({ shardId }) => shardId).filter((shardId) => shards.get(shardId)?.tombstone === false);
+    return shardIds.length > 1 && !builtIn.has(spec.app) ? [{ name, shardIds }] : [];
+  });
+}

@@ -1,0 +1,99 @@
+/**
+ * Commands that change existing shards: a new spec, recovery from one survivor after a loss of quorum, and the removal
+ * of deleted shards from shard 0. Applied by update-shard-lifecycle.ts.
+ */
+import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
+import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
+import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./state/records.js";
+import type { ReplicaPlace, ShardSpec } from "./state/types.js";
+
+/** A shard to recover from one replica. */
+export interface RecoverEntry {
+  readonly shardId: ShardId;
+  readonly survivor: ReplicaPlace;
+  /** The confirmed membership for which the recovery was planned. */
+  readonly lineage: number;
+  readonly cci: Index;
+}
+
+export type ShardLifecycleCommand =
+  /** Recovers all of the shards, or none. Their open operations end, and the lost hosts stop blocking repairs. */
+  | {
+      readonly kind: "recoverShards";
+      readonly entries: readonly RecoverEntry[];
+      readonly lostHosts: readonly HostId[];
+      readonly reason: string;
+      readonly atMs: number;
+    }
+  /** Takes effect only if the spec has not changed since the caller read it. */
+  | {
+      readonly kind: "changeSpec";
+      readonly shardId: ShardId;
+      readonly spec: ShardSpec;
+      /** The shard's `specRevision` that the caller read. */
+      readonly revision: number;
+      /** The change, its reason, and the caller who ordered it. */
+      readonly reason: string;
+      readonly atMs: number;
+    }
+  /** Removes deleted shards of which no host has data any more. Ignores shards that are not deleted. */
+  | { readonly kind: "forgetShards"; readonly shardIds: readonly ShardId[] };
+
+const LIFE_KINDS: ReadonlySet<string> = new Set<ShardLifecycleCommand["kind"]>([
+  "recoverShards",
+  "changeSpec",
+  "forgetShards",
+]);
+
+export function isShardLifecycleCommand(c: { readonly kind: string }): c is ShardLifecycleCommand {
+  return LIFE_KINDS.has(c.kind);
+}
+
+export function writeShardLifecycleCommand(w: ByteWriter, c: ShardLifecycleCommand): void {
+  if (c.kind === "forgetShards") {
+    writeList(w, c.shardIds, (to, shardId) => to.u64(shardId));
+    return;
+  }
+  if (c.kind === "changeSpec") {
+    writeSpec(w.u64(c.shardId), c.spec, 2);
+    w.u64(c.revision).text(c.reason).u64(c.atMs);
+    return;
+  }
+  writeList(w, c.entries, (to, entry) => {
+    writePlace(to.u64(entry.shardId), entry.survivor);
+    to.u64(entry.lineage).u64(entry.cci);
+  });
+  writeList(w, c.lostHosts, (to, hostId) => to.text(hostId));
+  w.text(c.reason).u64(c.atMs);
+}
+
+type Readers = {
+  readonly [K in ShardLifecycleCommand["kind"]]: (
+    r: ByteReader,
+  ) => Extract<ShardLifecycleCommand, { readonly kind: K }>;
+};
+
+/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+export const SHARD_LIFECYCLE_READERS: Readers = {
+  recoverShards: (r) => ({
+    kind: "recoverShards",
+    entries: readList(r, (from) => ({
+      shardId: from.u64(),
+      survivor: readPlace(from),
+      lineage: from.u64(),
+      cci: from.u64(),
+    })),
+    lostHosts: readList(r, (from) => from.text()),
+    reason: r.text(),
+    atMs: r.u64(),
+  }),
+  changeSpec: (r) => ({
+    kind: "changeSpec",
+    shardId: r.u64(),
+    spec: readSpec(r, 2),
+    revision: r.u64(),
+    reason: r.text(),
+    atMs: r.u64(),
+  }),
+  forgetShards: (r) => ({ kind: "forgetShards", shardIds: readList(r, (from) => from.u64()) }),
+};

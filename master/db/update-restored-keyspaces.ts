@@ -1,0 +1,112 @@
+/** Applies the commands of copies (restored-keyspaces.ts). */
+
+import { type CommandResult, ok, refused } from "./result.js";
+import { isIdText, specProblem } from "./state/check.js";
+import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
+import { areFirstSlots, equalRanges, growthOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
+import { copyStateOf, isRestoring, type RestoredKeyspaceCommand, restoringKey } from "./state/restored-keyspaces.js";
+import type { MasterState } from "./state/state.js";
+
+type Of<K extends RestoredKeyspaceCommand["kind"]> = Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
+
+export function applyRestoredKeyspaceCommand(state: MasterState, c: RestoredKeyspaceCommand): CommandResult {
+  if (c.kind === "createCopy") return createCopy(state, c);
+  return c.kind === "finishCopy" ? finishCopy(state, c) : promoteCopy(state, c);
+}
+
+/** `id` of the result: the first shard. */
+function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
+  const { spec, places, isKeyspace, source, atMs } = c;
+  const refusal = createProblem(state, c);
+  if (refusal !== undefined) return refusal;
+  const shardIds = places.map((place, at) => {
+    const shardId = state.nextShardId++;
+    const replicaId = state.nextReplicaId++;
+    state.putShard({
+      shardId,
+      clientKey: restoringKey(source, shardId),
+      spec: { ...spec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
+      specRevision: state.revision,
+      bootstrap: [{ ...place, replicaId }],
+      confirmed: undefined,
+      dataSets: new Map([[replicaId, place.dataSetId]]),
+      tombstone: false,
+      failure: undefined,
+      operationId: 0,
+      createdAtMs: atMs,
+      holdUntilMs: 0,
+      holdReason: "",
+    });
+    return shardId;
+  });
+  const { name } = spec;
+  const ranges = equalRanges(shardIds).map((range, at) => ({
+    ...range,
+    firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
+  }));
+  const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
+  // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
+  if (isKeyspace)
+    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthOf(record) });
+  return ok(shardIds[0]);
+}
+
+function createProblem(state: MasterState, c: Of<"createCopy">): CommandResult | undefined {
+  const { spec, places, isKeyspace, source } = c;
+  const { name } = spec;
+  if (isKeyspace && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
+  if (!isKeyspace && state.names.has(name)) return refused("DL_ERR_SHARD_EXISTS", `a shard has the name ${name}`);
+  const problem = name === "" || !isIdText(source) ? "the copy needs a name and a source" : specProblem(spec);
+  if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
+  const most = isKeyspace ? KEYSPACE_SHARDS_MAX : 1;
+  if (places.length < 1 || places.length > most) {
+    return refused("DL_ERR_INVALID_ARGUMENT", `${places.length} shards, expected 1 to ${most}`);
+  }
+  if (c.firstSlots !== undefined && (c.firstSlots.length !== places.length || !areFirstSlots(c.firstSlots))) {
+    return refused("DL_ERR_INVALID_ARGUMENT", "each shard needs a first slot, and they must rise from 0");
+  }
+  const unfit = places.find(({ hostId, dataSetId }) => {
+    const host = state.hosts.get(hostId);
+    return host?.dataSetId !== dataSetId || !host.admitted || !host.apps.includes(spec.app);
+  });
+  return unfit && refused("DL_ERR_NOT_PLACEABLE", `${unfit.hostId} cannot take a replica of app ${spec.app}`);
+}
+
+/** If the name is taken, the shard gets none: its keyspace finds it by its id. */
+function freeName(state: MasterState, name: string): string {
+  return state.names.has(name) ? "" : name;
+}
+
+/** `id` of the result: number of shards that were being restored. */
+function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandResult {
+  const keyspace = [...state.keyspaces.values()].find(({ ranges }) => ranges[0]?.shardId === shardId);
+  const shards = (keyspace?.ranges ?? [{ shardId }]).flatMap((range) => state.shards.get(range.shardId) ?? []);
+  if (shards.length === 0 || shards.some(({ tombstone, confirmed }) => tombstone || confirmed === undefined)) {
+    return refused("DL_ERR_REJECTED", `the copy with shard ${shardId} is deleted, or lacks data`);
+  }
+  const restoring = shards.filter(isRestoring);
+  for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
+  // A new record tells the registry that it has news.
+  if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
+  return ok(restoring.length);
+}
+
+function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCopy">): CommandResult {
+  const record = state.keyspaces.get(old);
+  if (record === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", old);
+  if (copyStateOf(record, state.shards) !== "restored") return refused("DL_ERR_REJECTED", `${old} is no complete copy`);
+  if (!isIdText(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
+  if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
+  const { isCopy: _, ...ordinary } = record;
+  // A copy that replaces the default takes its clients, even if another keyspace was the only one between the two steps.
+  if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
+  state.keyspaces.delete(old);
+  state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });
+  for (const [at, { shardId }] of name === old ? [] : record.ranges.entries()) {
+    const shard = state.shards.get(shardId);
+    if (shard === undefined || ![old, `${old}-${at + 1}`].includes(shard.spec.name)) continue;
+    const spec = { ...shard.spec, name: freeName(state, `${name}-${at + 1}`) };
+    state.putShard({ ...shard, spec, specRevision: state.revision });
+  }
+  return ok();
+}

@@ -1,0 +1,108 @@
+/**
+ * Applies the commands of shard-commands.ts.
+ *
+ * Invariants: a shard is recovered only from the membership that the operator saw, and only by a member with data, on
+ * the data set on which it was started. The same command ends the shard's open operation. A spec changes only if it is
+ * still the one that the caller read. The client key of a removed shard stays in use.
+ */
+import type { ShardId } from "../../shared/types/ids.js";
+import { roleOf, targetOf } from "../../shared/types/membership.js";
+import { type CommandResult, ok, refused } from "./result.js";
+import type { RecoverEntry, ShardLifecycleCommand } from "./shard-commands.js";
+import { pruneSplits } from "./state/split-outcome.js";
+import type { MasterState } from "./state/state.js";
+import { updateHostRecord } from "./update-hosts.js";
+import { closed, newOperation } from "./update-operations.js";
+import { updateSpec } from "./update-shards.js";
+
+export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycleCommand): CommandResult {
+  if (c.kind === "recoverShards") return recoverShards(state, c);
+  return c.kind === "changeSpec" ? changeSpec(state, c) : forgetShards(state, c.shardIds);
+}
+
+function changeSpec(
+  state: MasterState,
+  c: Extract<ShardLifecycleCommand, { readonly kind: "changeSpec" }>,
+): CommandResult {
+  const shard = state.shards.get(c.shardId);
+  if (shard !== undefined && !shard.tombstone && shard.specRevision !== c.revision) {
+    const what = `shard ${c.shardId} is at revision ${shard.specRevision}, expected ${c.revision}`;
+    return refused("DL_ERR_CHANGED_MEANWHILE", what, shard.specRevision);
+  }
+  return updateSpec(state, c.shardId, c.spec);
+}
+
+/** `id` of the result: number of removed shards. */
+function forgetShards(state: MasterState, shardIds: readonly ShardId[]): CommandResult {
+  let forgotten = 0;
+  for (const shardId of shardIds) {
+    if (state.shards.get(shardId)?.tombstone !== true) continue;
+    state.forgetShard(shardId);
+    forgotten += 1;
+  }
+  pruneSplits(state);
+  return ok(forgotten);
+}
+
+type RecoverShards = Extract<ShardLifecycleCommand, { readonly kind: "recoverShards" }>;
+
+/** `id` of the result: number of opened operations. */
+function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
+  const { entries, lostHosts, reason, atMs } = c;
+  if (new Set(entries.map((e) => e.shardId)).size !== entries.length) {
+    return refused("DL_ERR_INVALID_ARGUMENT", "a shard is named twice");
+  }
+  for (const entry of entries) {
+    const refusal = entryProblem(state, entry);
+    if (refusal !== undefined) return refusal;
+  }
+  for (const hostId of lostHosts) {
+    if (state.hosts.get(hostId)?.removed === false) {
+      updateHostRecord(state, hostId, { acknowledgedAtMs: Math.max(1, atMs) });
+    }
+  }
+  for (const { shardId, survivor, lineage, cci } of entries) {
+    const shard = state.shards.get(shardId);
+    if (shard === undefined) continue;
+    const before = state.operations.get(shard.operationId);
+    if (before !== undefined) closed(state, before, { state: "canceled", note: "the shard is recovered", atMs });
+    const steps = [
+      { kind: "goOnAlone", targets: [survivor], expectedLineage: lineage, expectedCci: cci } as const,
+    ] as const;
+    const what = { operationId: state.nextOperationId, kind: "recover", shardId, reason, steps } as const;
+    state.nextOperationId += 1;
+    // Two calls, because `putShard` deletes the old operation only if it gets no new one.
+    state.putShard({ ...shard, operationId: 0 });
+    state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
+  }
+  return ok(entries.length);
+}
+
+function entryProblem(state: MasterState, entry: RecoverEntry): CommandResult | undefined {
+  const { shardId, survivor, lineage, cci } = entry;
+  const shard = state.shards.get(shardId);
+  if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+  const m = shard.confirmed;
+  if (m === undefined || m.lineage !== lineage || m.configChangeIndex !== cci) {
+    return refused("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${lineage}, membership ${cci}`);
+  }
+  const { replicaId, hostId, dataSetId } = survivor;
+  const role = roleOf(m, replicaId);
+  if (role === undefined || role === "witness" || targetOf(m, replicaId) !== hostId) {
+    return refused("DL_ERR_REJECTED", `replica ${replicaId} on ${hostId} is no member with data of shard ${shardId}`);
+  }
+  const open = state.operations.get(shard.operationId);
+  if (open?.kind === "recover") {
+    return refused(
+      "DL_ERR_OPERATION_OPEN",
+      `operation ${open.operationId} recovers shard ${shardId}`,
+      open.operationId,
+    );
+  }
+  const host = state.hosts.get(hostId);
+  if (host === undefined || host.removed) return refused("DL_ERR_HOST_NOT_FOUND", hostId);
+  if (host.dataSetId !== dataSetId || (shard.dataSets.get(replicaId) ?? dataSetId) !== dataSetId) {
+    return refused("DL_ERR_FENCED", `${hostId} has another data set`);
+  }
+  return undefined;
+}

@@ -1,0 +1,148 @@
+/**
+ * The recent lapses of one host: its crashes, and the times in which its peers missed it. They say how much the host has
+ * served lately, which its last report does not. All times are of the effective clock.
+ */
+import type { DetectTiming } from "./timing.js";
+
+/** Number of crashes within the window that make a crash loop. */
+const CRASHES_MIN = 3;
+/** Beside its longest absence, a host must have been missed for this part of `downMs`: one failure is no habit. */
+const REPEATED_PART = 1 / 4;
+/** Older lapses are dropped beyond this number. Even with it, a host fails. */
+const KEPT_MAX = 1_024;
+
+interface Crash {
+  /** The last report before the crash, and the first one after it. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+interface Absence {
+  readonly fromMs: number;
+  toMs: number;
+  /** The part in which the host kept reporting: it ran, but was cut off from its peers. */
+  reportingMs: number;
+}
+
+/** The lapses within the window. */
+export interface FailureSummary {
+  readonly crashes: number;
+  readonly absences: number;
+  readonly missedMs: number;
+}
+
+export class FailureHistory {
+  readonly #timing: DetectTiming;
+  #crashes: Crash[] = [];
+  #absences: Absence[] = [];
+  /** Earlier lapses do not count against this host. */
+  #excusedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Beginning of the first crash after a time without any. */
+  #crashingSinceMs = 0;
+
+  constructor(timing: DetectTiming) {
+    this.#timing = timing;
+  }
+
+  /** End of the last lapse. */
+  get lastMs(): number {
+    return Math.max(this.lastCrashMs, this.lastMissedMs);
+  }
+
+  get lastCrashMs(): number {
+    return this.#crashes.at(-1)?.toMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  get lastMissedMs(): number {
+    return this.#absences.at(-1)?.toMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** Beginning of its last series of crashes; undefined if that had only one, or ended more than `failCoolMaxMs` ago. */
+  crashingSinceMs(nowMs: number): number | undefined {
+    const last = this.#crashes.at(-1);
+    if (last === undefined || nowMs - last.toMs > this.#timing.failCoolMaxMs) return undefined;
+    return last.fromMs > this.#crashingSinceMs ? this.#crashingSinceMs : undefined;
+  }
+
+  noteCrash(fromMs: number, toMs: number): void {
+    this.#crashes = this.#recent(this.#crashes, toMs);
+    if (this.#crashes.length === 0) this.#crashingSinceMs = fromMs;
+    this.#crashes.push({ fromMs, toMs });
+  }
+
+  /**
+   * A peer has heard nothing from the host in this time. `reportedMs`: the host's last report. Peers take turns as
+   * witnesses, so a gap between two of them belongs to the absence unless the host has reported.
+   */
+  recordUnreachable(fromMs: number, toMs: number, reportedMs: number): void {
+    const last = this.#absences.at(-1);
+    if (last !== undefined && (fromMs <= last.toMs || reportedMs < last.toMs - this.#timing.reportIntervalMs)) {
+      last.toMs = toMs;
+      return;
+    }
+    this.#absences = this.#recent(this.#absences, toMs);
+    this.#absences.push({ fromMs, toMs, reportingMs: 0 });
+  }
+
+  /** The host reports, `sinceMs` after its previous report. */
+  noteReport(sinceMs: number, nowMs: number): void {
+    const { suspectMs } = this.#timing;
+    const last = this.#absences.at(-1);
+    if (last !== undefined && nowMs - last.toMs <= suspectMs) last.reportingMs += Math.min(sinceMs, suspectMs);
+  }
+
+  /** The lapses until now had a cause outside this host. They still show how widespread that cause is. */
+  excuse(nowMs: number): void {
+    this.#excusedUntilMs = nowMs;
+  }
+
+  /** The lapses until now were planned, or an operator has removed their cause. */
+  forget(nowMs: number): void {
+    this.#crashes = [];
+    this.#absences = [];
+    this.excuse(nowMs);
+  }
+
+  summary(nowMs: number): FailureSummary {
+    const { crashes, lengths } = this.#since(nowMs - this.#timing.failureWindowMs);
+    return { crashes: crashes.length, absences: lengths.length, missedMs: sumOf(lengths) };
+  }
+
+  /** True if the host has had more than one lapse, or a lasting one while it ran, and the last one is recent. */
+  isUnsteady(nowMs: number): boolean {
+    const { downMs, failureWindowMs, steadyMs } = this.#timing;
+    if (nowMs - this.lastMs > steadyMs) return false;
+    const { crashes, repeatedMs, reportingMs } = this.#since(nowMs - failureWindowMs);
+    return crashes.length > 1 || repeatedMs >= (downMs * REPEATED_PART) / 2 || reportingMs >= downMs / 2;
+  }
+
+  /** True if the host has kept crashing, or has been missed by its peers, for as long as a dead host is waited for. */
+  isFailing(nowMs: number): boolean {
+    const { downMs, failureWindowMs, steadyMs } = this.#timing;
+    if (nowMs - this.lastMs > steadyMs) return false;
+    const fromMs = Math.max(nowMs - failureWindowMs, this.#excusedUntilMs);
+    const { crashes, lengths, repeatedMs, reportingMs } = this.#since(fromMs);
+    const loopMs = this.lastCrashMs - (crashes[0]?.fromMs ?? nowMs);
+    if (crashes.length >= CRASHES_MIN && loopMs >= downMs) return true;
+    return sumOf(lengths) >= downMs && (repeatedMs >= downMs * REPEATED_PART || reportingMs >= downMs);
+  }
+
+  #since(fromMs: number) {
+    const absences = this.#absences.filter(({ toMs }) => toMs > fromMs);
+    const lengths = absences.map((absence) => absence.toMs - Math.max(absence.fromMs, fromMs));
+    return {
+      crashes: this.#crashes.filter(({ toMs }) => toMs > fromMs),
+      lengths,
+      repeatedMs: sumOf(lengths) - Math.max(0, ...lengths),
+      reportingMs: sumOf(absences.map(({ reportingMs }) => reportingMs)),
+    };
+  }
+
+  #recent<T extends Crash>(lapses: readonly T[], nowMs: number): T[] {
+    return lapses.filter(({ toMs }) => nowMs - toMs <= this.#timing.failureWindowMs).slice(1 - KEPT_MAX);
+  }
+}
+
+function sumOf(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0);
+}

@@ -1,0 +1,435 @@
+/**
+ * ReportStore keeps the last report of every host, indexed by shard. It is volatile, and every master has one. It
+ * trusts every report it gets, so FailureDetector.onReport must accept the report first. An observation is current
+ * while the detector calls its host `fresh`.
+ *
+ * Performance: a report costs one pass over its entries, and nothing unchanged is copied.
+ */
+import type { ClusterInfo, HostDelta, NodeHostInfo } from "../../shared/types/control.js";
+import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import { isSameMembership, type Membership } from "../../shared/types/membership.js";
+import { isEquivalentRow } from "../../shared/types/report-rows.js";
+import { bucketOf, logSumOf, ReportSums } from "../../shared/types/report-sums.js";
+import type { ShardRecord } from "../db/index.js";
+import { LoadHistory } from "./load-history.js";
+import { StoredReplicas } from "./stored.js";
+
+/**
+ * A host reports that it leads a shard. Of all current claims the one with the highest (lineage, term, config change
+ * index) counts.
+ */
+export interface LeaderClaim {
+  readonly hostId: HostId;
+  readonly info: ClusterInfo;
+  /** Undefined if the report omits it to save bandwidth. */
+  readonly membership: Membership | undefined;
+}
+
+export interface ReplicaObservation {
+  readonly hostId: HostId;
+  readonly replicaId: ReplicaId;
+  /** Undefined: the host has data of the replica, but does not run it. */
+  readonly info: ClusterInfo | undefined;
+}
+
+/** The part of a report that is about the host itself. */
+export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
+
+/** Data of a host that does not match its checksums and must be requested again. */
+export interface Mismatch {
+  readonly buckets: readonly number[];
+  readonly all: boolean;
+}
+
+/** The highest fence (lineage, term) of any master that a host has obeyed. */
+export type Witness = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
+
+/** The read-only part, for the planner. */
+export interface ReportView {
+  readonly highestReplicaId: ReplicaId;
+  /** Load of the hosts during the last hour, for the dashboard. */
+  readonly history: Pick<LoadHistory, "of">;
+  /** Includes hosts that have only sent deltas. */
+  witnesses(): Iterable<Witness>;
+  all(): IterableIterator<HostReport>;
+  /** The latest report of a host. */
+  of(hostId: HostId): HostReport | undefined;
+  /** Replicas that the host runs, in no particular order. */
+  replicasOn(hostId: HostId): Iterable<ClusterInfo>;
+  /** Shards of which the host runs or stores a replica. */
+  shardsOn(hostId: HostId): Iterable<ShardId>;
+  /** Shards of which any host runs or stores a replica. */
+  shardIds(): Iterable<ShardId>;
+  /** All replicas of the shard that any host runs or stores. */
+  replicasOf(shardId: ShardId): readonly ReplicaObservation[];
+  /** Length of `replicasOf`, but cheaper. */
+  countOf(shardId: ShardId): number;
+  /** The replica as reported by this host. */
+  replicaOn(hostId: HostId, shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined;
+  /** Ids of the shard's replicas with data on the host; undefined: the host has not listed its data yet. */
+  dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined;
+  /** Considers only hosts that `fresh` accepts. */
+  leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined;
+  /** The last reported leader, even if its host is silent or it leads no more. Only leaders report sizes. */
+  lastLeaderOf(shardId: ShardId): LeaderClaim | undefined;
+}
+
+interface HostEntry {
+  info: HostReport;
+  readonly byShard: Map<ShardId, ClusterInfo>;
+  /** Additional replicas of a shard in `byShard`. This is always an error and therefore rare. */
+  readonly doubles: readonly ClusterInfo[];
+  /** Checksums of `byShard`, to compare with the host's own. */
+  readonly sums: ReportSums;
+  /** Checksum of the last list of stored replicas. */
+  logSum: number;
+  /** Stored replicas; undefined until the host has listed them since its start. */
+  readonly stored: StoredReplicas | undefined;
+}
+
+/** The part of a shard record that reports repeat. */
+export type KnownShard = Pick<ShardRecord, "confirmed" | "spec">;
+
+const NO_HOSTS: readonly HostId[] = [];
+const NO_IDS: readonly ReplicaId[] = [];
+const NOTHING = new StoredReplicas();
+
+export class ReportStore implements ReportView {
+  readonly history = new LoadHistory();
+  readonly #hosts = new Map<HostId, HostEntry>();
+  /** Hosts that have not sent a full report. */
+  readonly #strangers = new Map<HostId, Witness>();
+  readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
+  /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
+  readonly #crowded = new Set<ShardId>();
+  /** Leaders that have stepped down or ended, until a successor reports. */
+  readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
+  #highestReplicaId = 0;
+  readonly #heardMs: number;
+  #changed = new Set<ShardId>();
+  readonly #known: (shardId: ShardId) => KnownShard | undefined;
+
+  /**
+   * `reportIntervalMs`: a member whose leader has not heard from it for longer counts as a change. `known`: records of
+   * shard 0. Equal parts of reports are replaced by these objects to save memory; they have no other effect.
+   */
+  constructor(reportIntervalMs: number, known: (shardId: ShardId) => KnownShard | undefined = () => undefined) {
+    this.#heardMs = reportIntervalMs;
+    this.#known = known;
+  }
+
+  #kept(row: ClusterInfo): ClusterInfo {
+    const { membership } = row;
+    const shard = membership === undefined ? undefined : this.#known(row.shardId);
+    if (shard?.confirmed === undefined || membership === undefined) return row;
+    const { confirmed, spec } = shard;
+    if (!isSameMembership(membership, confirmed)) return row;
+    return { ...row, membership: confirmed, app: row.app === spec.app ? spec.app : row.app };
+  }
+
+  /** Shards whose reports have changed since the last call. */
+  takeChanged(): ReadonlySet<ShardId> {
+    const changed = this.#changed;
+    this.#changed = new Set();
+    return changed;
+  }
+
+  /** Numbers of hosts that have sent a full report, and of those of which only deltas have arrived. */
+  get counts(): { readonly reported: number; readonly strangers: number } {
+    return { reported: this.#hosts.size, strangers: this.#strangers.size };
+  }
+
+  get hasChanged(): boolean {
+    return this.#changed.size > 0;
+  }
+
+  #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
+    if (was === undefined || !isEquivalentRow(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+    if (row.isLeader) this.#formerLeaders.delete(row.shardId);
+    else if (was !== undefined) this.#keepIfLastLeader(hostId, was);
+  }
+
+  #noteGone(hostId: HostId, was: ClusterInfo): void {
+    this.#changed.add(was.shardId);
+    this.#keepIfLastLeader(hostId, was);
+  }
+
+  #keepIfLastLeader(hostId: HostId, info: ClusterInfo): void {
+    if (info.isLeader && this.leaderOf(info.shardId, (other) => other !== hostId) === undefined)
+      this.#formerLeaders.set(info.shardId, { hostId, info, membership: info.membership });
+  }
+
+  get highestReplicaId(): ReplicaId {
+    return this.#highestReplicaId;
+  }
+
+  /** Replaces the host's last report. The detector must have accepted it. */
+  onReport(info: NodeHostInfo): void {
+    this.#strangers.delete(info.hostId);
+    const before = this.#hosts.get(info.hostId);
+    const byShard = new Map<ShardId, ClusterInfo>();
+    const doubles: ClusterInfo[] = [];
+    const sums = new ReportSums();
+    for (const row of info.clusterInfo) {
+      const replica = this.#kept(row);
+      if (byShard.has(replica.shardId)) {
+        doubles.push(replica);
+        this.#changed.add(replica.shardId);
+      } else {
+        byShard.set(replica.shardId, replica);
+        sums.add(replica);
+        if (before !== undefined) this.#note(info.hostId, before.byShard.get(replica.shardId), replica);
+      }
+      if (replica.replicaId > this.#highestReplicaId) this.#highestReplicaId = replica.replicaId;
+    }
+    for (const was of before?.byShard.values() ?? []) if (!byShard.has(was.shardId)) this.#noteGone(info.hostId, was);
+    const stored = this.#stored(info, before);
+    const logSum = info.logInfoIncluded ? logSumOf(info.logInfo) : (before?.logSum ?? 0);
+    const { clusterInfo: _rows, logInfo: _log, logInfoIncluded: _included, ...own } = info;
+    const entry: HostEntry = { info: own, byShard, doubles, sums, logSum, stored };
+    this.#hosts.set(info.hostId, entry);
+    if (before === undefined) this.#indexFirst(info.hostId, entry);
+    else for (const shardIds of [shardsOf(entry), shardsOf(before)]) this.#index(info.hostId, entry, shardIds);
+  }
+
+  /** Like `#index`, for the first report of a host: all its shards are new, and have changed. */
+  #indexFirst(hostId: HostId, entry: HostEntry): void {
+    for (const shardId of shardsOf(entry)) {
+      if (countIn(entry, shardId) > 1) this.#crowded.add(shardId);
+      this.#changed.add(shardId);
+      this.#shardHosts.set(shardId, withHost(this.#shardHosts.get(shardId) ?? NO_HOSTS, hostId));
+    }
+  }
+
+  /** True if a delta of this host can be applied, because there is a full report from the same start. */
+  takesDelta(info: NodeHostInfo): boolean {
+    const before = this.#hosts.get(info.hostId);
+    return before !== undefined && before.doubles.length === 0 && isSameStart(info, before.info);
+  }
+
+  /**
+   * Handles a delta that cannot be applied. Keeps only the highest master fence (lineage, term) that the host has
+   * obeyed, as it never decreases.
+   */
+  onStranger({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
+    this.#strangers.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
+  }
+
+  /**
+   * Applies an accepted delta of a host for which `takesDelta` is true. Returns what is missing from earlier messages;
+   * undefined: nothing.
+   */
+  onDelta(delta: HostDelta): Mismatch | undefined {
+    const { info } = delta;
+    const entry = this.#hosts.get(info.hostId);
+    if (entry === undefined) return { buckets: [], all: true };
+    const touched = new Set<ShardId>();
+    const lose = (row: ClusterInfo): void => {
+      entry.byShard.delete(row.shardId);
+      entry.sums.remove(row);
+      touched.add(row.shardId);
+      this.#noteGone(info.hostId, row);
+    };
+    for (const { shardId, replicaId } of delta.gone) {
+      const row = entry.byShard.get(shardId);
+      if (row?.replicaId === replicaId) lose(row);
+    }
+    for (const reported of info.clusterInfo) {
+      const row = this.#kept(reported);
+      const was = entry.byShard.get(row.shardId);
+      this.#note(info.hostId, was, row);
+      if (was !== undefined) entry.sums.remove(was);
+      entry.byShard.set(row.shardId, row);
+      entry.sums.add(row);
+      // Only a new replica id changes the index by shard; most entries update a known replica.
+      if (was?.replicaId !== row.replicaId) touched.add(row.shardId);
+      if (row.replicaId > this.#highestReplicaId) this.#highestReplicaId = row.replicaId;
+    }
+    // If a bucket does not match although the delta contains all its entries, the other entries in it are outdated.
+    const wrong = entry.sums.differing(delta.sums).filter((bucket) => delta.buckets.includes(bucket));
+    if (wrong.length > 0) {
+      const given = new Set(info.clusterInfo.map((row) => row.shardId));
+      for (const row of entry.byShard.values()) {
+        if (wrong.includes(bucketOf(row.shardId)) && !given.has(row.shardId)) lose(row);
+      }
+    }
+    const { clusterInfo: _rows, logInfo, logInfoIncluded, ...own } = info;
+    if (logInfoIncluded) {
+      // Rare: the list changes only when replicas are created or removed.
+      const next = { ...entry, info: own, stored: this.#stored(info, entry), logSum: logSumOf(logInfo) };
+      this.#hosts.set(info.hostId, next);
+      for (const shardIds of [touched, shardsOf(next), shardsOf(entry)]) this.#index(info.hostId, next, shardIds);
+      return mismatch(next, delta);
+    }
+    entry.info = own;
+    this.#index(info.hostId, entry, touched);
+    return mismatch(entry, delta);
+  }
+
+  /** The list in this report, or the last one from the same start plus the replicas that were loaded since. */
+  #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
+    const stored = info.logInfoIncluded ? new StoredReplicas() : sameStart(info, before);
+    if (stored === undefined) return undefined;
+    for (const log of info.logInfoIncluded ? info.logInfo : []) {
+      stored.add(log.shardId, log.replicaId);
+      if (log.replicaId > this.#highestReplicaId) this.#highestReplicaId = log.replicaId;
+    }
+    if (!info.logInfoIncluded) {
+      // A running replica has data, even if it is not in the last list.
+      for (const replica of info.clusterInfo) stored.add(replica.shardId, replica.replicaId);
+    } else if (before !== undefined) {
+      for (const shardId of stored.differing(before.stored ?? NOTHING)) this.#changed.add(shardId);
+    }
+    return stored;
+  }
+
+  /** Updates the index of these shards for this host. */
+  #index(hostId: HostId, entry: HostEntry, shardIds: Iterable<ShardId>): void {
+    for (const shardId of shardIds) {
+      const count = countIn(entry, shardId);
+      if (count > 1) this.#crowded.add(shardId);
+      const held = count > 0;
+      const hosts = this.#shardHosts.get(shardId) ?? NO_HOSTS;
+      if (held === hosts.includes(hostId)) continue;
+      this.#changed.add(shardId);
+      const left = held ? withHost(hosts, hostId) : hosts.filter((h) => h !== hostId);
+      if (left.length > 0) this.#shardHosts.set(shardId, left);
+      else for (const byShard of [this.#shardHosts, this.#formerLeaders]) byShard.delete(shardId);
+    }
+  }
+
+  *witnesses(): Generator<Witness> {
+    for (const { info } of this.#hosts.values()) yield info;
+    yield* this.#strangers.values();
+  }
+
+  all(): IterableIterator<HostReport> {
+    return [...this.#hosts.values()].map((entry) => entry.info).values();
+  }
+
+  of(hostId: HostId): HostReport | undefined {
+    return this.#hosts.get(hostId)?.info;
+  }
+
+  *replicasOn(hostId: HostId): Generator<ClusterInfo> {
+    const entry = this.#hosts.get(hostId);
+    if (entry === undefined) return;
+    yield* entry.byShard.values();
+    yield* entry.doubles;
+  }
+
+  shardsOn(hostId: HostId): Iterable<ShardId> {
+    const entry = this.#hosts.get(hostId);
+    return entry === undefined ? [] : shardsOf(entry);
+  }
+
+  shardIds(): Iterable<ShardId> {
+    return this.#shardHosts.keys();
+  }
+
+  replicasOf(shardId: ShardId): readonly ReplicaObservation[] {
+    const found: ReplicaObservation[] = [];
+    for (const hostId of this.#shardHosts.get(shardId) ?? NO_HOSTS) {
+      const entry = this.#hosts.get(hostId);
+      if (entry === undefined) continue;
+      for (const info of infosOf(entry, shardId)) found.push({ hostId, replicaId: info.replicaId, info });
+      for (const replicaId of entry.stored?.of(shardId) ?? []) {
+        if (infoOf(entry, shardId, replicaId) === undefined) found.push({ hostId, replicaId, info: undefined });
+      }
+    }
+    return found;
+  }
+
+  countOf(shardId: ShardId): number {
+    const hosts = this.#shardHosts.get(shardId) ?? NO_HOSTS;
+    if (!this.#crowded.has(shardId)) return hosts.length;
+    let count = 0;
+    for (const hostId of hosts) {
+      const entry = this.#hosts.get(hostId);
+      if (entry !== undefined) count += countIn(entry, shardId);
+    }
+    return count;
+  }
+
+  replicaOn(hostId: HostId, shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined {
+    const entry = this.#hosts.get(hostId);
+    return entry === undefined ? undefined : infoOf(entry, shardId, replicaId);
+  }
+
+  dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined {
+    const entry = this.#hosts.get(hostId);
+    return entry?.stored === undefined ? undefined : entry.stored.of(shardId);
+  }
+
+  leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined {
+    let best: LeaderClaim | undefined;
+    for (const hostId of this.#shardHosts.get(shardId) ?? NO_HOSTS) {
+      const entry = this.#hosts.get(hostId);
+      const first = entry?.byShard.get(shardId);
+      if (entry === undefined || first === undefined) continue;
+      for (const info of entry.doubles.length === 0 ? [first] : infosOf(entry, shardId)) {
+        if (!info.isLeader || info.pending || info.fault !== "" || !fresh(hostId)) continue;
+        if (best === undefined || compareClaims(info, best.info) > 0)
+          best = { hostId, info, membership: info.membership };
+      }
+    }
+    return best;
+  }
+
+  lastLeaderOf(shardId: ShardId): LeaderClaim | undefined {
+    return this.leaderOf(shardId, () => true) ?? this.#formerLeaders.get(shardId);
+  }
+}
+
+/** A spread would reserve room for 16 more hosts in each list, and `concat` is slow. */
+function withHost(hosts: readonly HostId[], hostId: HostId): HostId[] {
+  return hosts.toSpliced(hosts.length, 0, hostId);
+}
+
+function compareClaims(a: ClusterInfo, b: ClusterInfo): number {
+  return a.lineage - b.lineage || a.term - b.term || a.configChangeIndex - b.configChangeIndex;
+}
+
+function sameStart(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
+  return before !== undefined && isSameStart(info, before.info) ? before.stored : undefined;
+}
+
+function isSameStart(info: HostReport, was: HostReport): boolean {
+  return (
+    was.dataSetId === info.dataSetId &&
+    was.incarnation.counter === info.incarnation.counter &&
+    was.incarnation.nonce === info.incarnation.nonce
+  );
+}
+
+function mismatch({ sums, logSum }: HostEntry, delta: HostDelta): Mismatch | undefined {
+  const all = logSum !== delta.logSum;
+  const buckets = all ? [] : sums.differing(delta.sums);
+  return all || buckets.length > 0 ? { buckets, all } : undefined;
+}
+
+function infoOf(entry: HostEntry, shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined {
+  const first = entry.byShard.get(shardId);
+  if (first === undefined || first.replicaId === replicaId) return first;
+  return entry.doubles.find((i) => i.shardId === shardId && i.replicaId === replicaId);
+}
+
+function infosOf(entry: HostEntry, shardId: ShardId): readonly ClusterInfo[] {
+  const first = entry.byShard.get(shardId);
+  return first === undefined ? [] : [first, ...entry.doubles.filter((i) => i.shardId === shardId)];
+}
+
+/** Number of the shard's replicas that the host runs or stores. */
+function countIn(entry: HostEntry, shardId: ShardId): number {
+  const first = entry.byShard.get(shardId);
+  let count = first === undefined ? 0 : 1;
+  for (const double of entry.doubles) if (double.shardId === shardId) count += 1;
+  if (first !== undefined && entry.stored?.hasOnly(shardId, first.replicaId) === true) return count;
+  for (const id of entry.stored?.of(shardId) ?? NO_IDS) if (infoOf(entry, shardId, id) === undefined) count += 1;
+  return count;
+}
+
+function* shardsOf(entry: HostEntry): Generator<ShardId> {
+  yield* entry.byShard.keys();
+  for (const shardId of entry.stored?.shardIds() ?? []) if (!entry.byShard.has(shardId)) yield shardId;
+}

@@ -1,0 +1,72 @@
+/**
+ * Carries out the handovers that the plan wants of leaders whose hosts get no requests over NATS
+ * (master/plan/repair/cut-off-leaders.ts), on their API ports. They need no fence: a late transfer costs an election's time,
+ * and changes no member.
+ */
+import type { ClientAccess } from "../../shared/access/index.js";
+import { HostClient } from "../../shared/client/index.js";
+import { ASK_MS } from "../../shared/client/port.js";
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { HostRecord } from "../db/index.js";
+import type { Plan, PlanView } from "../plan/index.js";
+
+export interface LeaderTransfer {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+}
+
+/** Must settle within `ASK_MS`. Rejects if a transfer has failed. */
+export type TransferLeaders = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
+
+export class ApiTransfers {
+  readonly #env: Pick<Env, "now" | "logger">;
+  readonly #transfer: TransferLeaders;
+  readonly #askedMs = new Map<HostId, number>();
+
+  constructor(env: Pick<Env, "now" | "logger">, transfer: TransferLeaders) {
+    this.#env = env;
+    this.#transfer = transfer;
+  }
+
+  /** Must be called after each plan of a leader. */
+  send(view: PlanView | undefined, plan: Plan | undefined): void {
+    if (view === undefined || plan === undefined) return;
+    const { now, logger } = this.#env;
+    // Reports must show the effect of one round before the next one.
+    const pauseMs = ASK_MS + view.config.timing.reportIntervalMs;
+    for (const [hostId, atMs] of this.#askedMs) if (now() - atMs >= pauseMs) this.#askedMs.delete(hostId);
+    const byHost = new Map<HostId, LeaderTransfer[]>();
+    for (const { shardId, apiTransfer } of plan.shards) {
+      if (apiTransfer === undefined || this.#askedMs.has(apiTransfer.hostId)) continue;
+      const transfers = byHost.get(apiTransfer.hostId) ?? [];
+      byHost.set(apiTransfer.hostId, transfers);
+      if (transfers.length < view.config.transfersMax) transfers.push({ shardId, replicaId: apiTransfer.replicaId });
+    }
+    for (const [hostId, transfers] of byHost) {
+      const host = view.db.hosts.get(hostId);
+      if (host === undefined) continue;
+      this.#askedMs.set(hostId, now());
+      logger.warn(
+        { hostId, shards: transfers.length },
+        "a host gets no requests over NATS, so leaders are moved off it",
+      );
+      this.#transfer(host, transfers).catch((error: unknown) => {
+        logger.warn({ hostId, error: errorText(error) }, "a leader could not be moved on the API port of its host");
+      });
+    }
+  }
+}
+
+export function transferOverApi(access: ClientAccess): TransferLeaders {
+  return async ({ apiAddress }, transfers) => {
+    const client = new HostClient(apiAddress, access);
+    const calls = transfers.map(({ shardId, replicaId }) =>
+      client.transferLeader(shardId, replicaId, { timeoutMs: ASK_MS }),
+    );
+    await Promise.allSettled(calls);
+    client.close();
+    return await Promise.all(calls);
+  };
+}

@@ -1,0 +1,44 @@
+/**
+ * A leading master that cannot hear the hosts repairs nothing, and one whose link keeps failing begins every timeout
+ * again. Raft would let it lead for ever, so it hands over to the next master in turn. If no master can hear, the
+ * leadership circles slowly, which costs nothing: none of them could act.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import type { DetectTiming, FailureDetector } from "../detect/index.js";
+import { handOverToNext, type Store } from "../members/index.js";
+
+export interface CutOffMasterOptions {
+  readonly env: Pick<Env, "now" | "logger">;
+  readonly store: Store;
+  readonly detector: Pick<FailureDetector, "hears">;
+  readonly timing: DetectTiming;
+}
+
+export class CutOffMaster {
+  readonly #options: CutOffMasterOptions;
+  #deafAtMs = Number.NEGATIVE_INFINITY;
+  /** Last time at which this master did not lead, or had heard without a break for long enough to find a dead host. */
+  #usefulAtMs: number;
+
+  constructor(options: CutOffMasterOptions) {
+    this.#options = options;
+    this.#usefulAtMs = options.env.now();
+  }
+
+  /** Must be called at least once a second. */
+  poll(): void {
+    const { env, store, detector, timing } = this.#options;
+    const nowMs = env.now();
+    if (!detector.hears) this.#deafAtMs = nowMs;
+    if (!store.leadership().leading || nowMs - this.#deafAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
+    if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
+    this.#usefulAtMs = nowMs;
+    handOverToNext(store).then(
+      (to) =>
+        to !== undefined &&
+        env.logger.warn({ to }, "this master is not receiving the hosts' reports, so it has transferred leadership"),
+      (error: unknown) => env.logger.debug({ error: errorText(error) }, "no other master took the leadership"),
+    );
+  }
+}

@@ -1,0 +1,37 @@
+/**
+ * Moving the only master to another address raises the lineage of shard 0, after which masters only observe, as after a
+ * recovery. A move loses nothing, so no operator has to review it.
+ *
+ * Invariant: only the lineages of the move are confirmed. A recovery before or after it still needs its review.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { isOpError } from "../../shared/errors.js";
+import type { Store } from "./store.js";
+
+const AGAIN_MS = 50;
+
+/** The lineage of shard 0 before and after its only master has moved. */
+export interface Move {
+  readonly lineageBefore: number;
+  readonly lineage: number;
+}
+
+/** Resolves when the move is confirmed, or is left to an operator. Waits for a quorum as long as it takes. */
+export async function confirmMove(
+  store: Pick<Store, "view" | "catchUp" | "commit" | "raftAddress">,
+  env: Pick<Env, "timers" | "wallClockMs">,
+  { lineageBefore, lineage }: Move,
+): Promise<void> {
+  while (store.view().confirmedLineage < lineage) {
+    try {
+      await store.catchUp();
+      const { confirmedLineage } = store.view();
+      if (confirmedLineage < lineageBefore || confirmedLineage >= lineage) return;
+      const reason = `the only master has moved to ${store.raftAddress}, to grow to several machines`;
+      await store.commit({ kind: "confirmLineage", lineage, reason, atMs: env.wallClockMs() });
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      await new Promise<void>((resolve) => env.timers.after(AGAIN_MS, resolve));
+    }
+  }
+}

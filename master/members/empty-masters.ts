@@ -1,0 +1,156 @@
+/**
+ * Replaces a master that has lost its disk and waits at its address with an empty directory. An address belongs to one
+ * member only, so the leader records the replacement in shard 0, removes the old member, and then adds a new one
+ * without a vote. That one is promoted when it has caught up (master-members.ts).
+ *
+ * Invariants: the old member is removed only if it has been silent for `deadMs`, and the other voters have a live quorum
+ * (`planRemove`). Its vote is lost anyway, so the masters survive afterwards whatever they survived before. Nothing
+ * changes while the scheduler is paused or a recovery is unconfirmed. An address that an operator has removed is not
+ * added again, because only a recorded replacement adds one.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import type { ClusterInfo } from "../../shared/types/control.js";
+import type { TimeMs } from "../../shared/types/ids.js";
+import { type MasterReplacement, supports } from "../db/index.js";
+import { addMaster, isJoining, nextMasterId, removeMaster, silentMs, whyMastersStay } from "./master-members.js";
+import type { Store } from "./store.js";
+
+/** A master counts as waiting for this long after it has said so. It says so twice a second. */
+const WAITING_MS = 10_000;
+
+export interface EmptyOptions {
+  readonly env: Env;
+  readonly store: Store;
+  /** Silence after which a master counts as dead. */
+  readonly deadMs: number;
+}
+
+export interface EmptyStep {
+  /** begin: record the replacement. cancel: delete the record. */
+  readonly kind: "begin" | "cancel" | "remove" | "add";
+  readonly replacement: MasterReplacement;
+}
+
+interface Rules extends Pick<EmptyOptions, "deadMs"> {
+  /** Raft addresses at which a master waits with an empty directory. */
+  readonly waiting: readonly string[];
+  /** The last replacement that was recorded. */
+  readonly recorded: MasterReplacement | undefined;
+}
+
+/** The next change from the view of the leader; undefined = none is needed or possible. */
+export function nextEmptyStep(info: ClusterInfo, { deadMs, waiting, recorded }: Rules): EmptyStep | undefined {
+  const { membership, lineage } = info;
+  if (!info.isLeader || membership === undefined) return undefined;
+  const newId = nextMasterId(membership);
+  const lost = [...membership.voters].filter(
+    ([id, raftAddress]) => id !== info.replicaId && waiting.includes(raftAddress) && silentMs(info, id) >= deadMs,
+  );
+  if (recorded?.lineage === lineage && recorded.newId === newId) {
+    if (!membership.voters.has(recorded.oldId)) return { kind: "add", replacement: recorded };
+    return { kind: lost.some(([id]) => id === recorded.oldId) ? "remove" : "cancel", replacement: recorded };
+  }
+  const [oldId, raftAddress] = lost[0] ?? [];
+  if (oldId === undefined || raftAddress === undefined) return undefined;
+  // One change at a time: a spare, or a master that an operator has added, may be about to take the place.
+  if ([...membership.nonVotings.keys()].some((id) => isJoining(info, id))) return undefined;
+  return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
+}
+
+export class EmptyMasters {
+  readonly #options: EmptyOptions;
+  /** By address of a voter: when a master last said that it waits there. */
+  readonly #askedMs = new Map<string, TimeMs>();
+  /** Why the last step failed; empty if it succeeded. */
+  #failure = "";
+
+  constructor(options: EmptyOptions) {
+    this.#options = options;
+  }
+
+  /** A master says that it waits at this address with an empty directory. */
+  onAsked(raftAddress: string): void {
+    const { env, store } = this.#options;
+    const voters = [...(store.membership()?.voters.values() ?? [])];
+    for (const address of this.#askedMs.keys()) if (!voters.includes(address)) this.#askedMs.delete(address);
+    if (voters.includes(raftAddress)) this.#askedMs.set(raftAddress, env.now());
+  }
+
+  /** On the leader: the addresses of voters at which a master has waited lately, after the voter was last heard. */
+  list(): string[] {
+    const { env, store } = this.#options;
+    if (this.#askedMs.size === 0) return [];
+    const info = store.info();
+    const voters = info.isLeader ? [...(info.membership?.voters ?? [])] : [];
+    return voters.flatMap(([id, raftAddress]) => {
+      const ageMs = env.now() - (this.#askedMs.get(raftAddress) ?? Number.NEGATIVE_INFINITY);
+      return ageMs < Math.min(WAITING_MS, silentMs(info, id)) ? [raftAddress] : [];
+    });
+  }
+
+  /** On the leader: what the replacement waits for; empty = nothing. */
+  waiting(): string {
+    const { store, deadMs } = this.#options;
+    const step = this.#nextStep();
+    const addresses = step?.kind === "add" ? [step.replacement.raftAddress] : this.list();
+    if (addresses.length === 0) return "";
+    const what = `the master at ${addresses.join(", ")} has lost its data`;
+    const why = this.#whyNot() || (step === undefined ? "" : this.#failure);
+    if (why !== "") return `${what}, and is not replaced: ${why}`;
+    if (step !== undefined) return `${what}, and is being replaced`;
+    const after = (store.membership()?.nonVotings.size ?? 0) > 0 ? ", and no other master is joining" : "";
+    return `${what}, and is replaced when it has been silent for ${Math.round(deadMs / 1_000)} s${after}`;
+  }
+
+  /** On the leader: makes the changes that are due. A failure is retried in the next cycle. */
+  async advance(): Promise<void> {
+    // Without a pause between the steps, in which a spare would be added for the same master.
+    for (let step = this.#nextStep(); step !== undefined && this.#whyNot() === ""; step = this.#nextStep()) {
+      try {
+        await this.#carryOut(step);
+        this.#failure = "";
+      } catch (error) {
+        this.#failure = errorText(error);
+        this.#options.env.logger.debug(
+          { error: this.#failure, step: step.kind },
+          "an empty master is not replaced yet",
+        );
+        return;
+      }
+    }
+  }
+
+  #nextStep(): EmptyStep | undefined {
+    const { store, deadMs } = this.#options;
+    const recorded = store.view().masterReplacement;
+    const waiting = this.list();
+    if (recorded === undefined && waiting.length === 0) return undefined;
+    return nextEmptyStep(store.info(), { deadMs, waiting, recorded });
+  }
+
+  #whyNot(): string {
+    const { store } = this.#options;
+    if (supports(store.view(), "setMasterReplacement")) return whyMastersStay(store);
+    return "that needs version 0.4 on all masters and hosts; run drumline master replace";
+  }
+
+  async #carryOut({ kind, replacement }: EmptyStep): Promise<void> {
+    const { env, store } = this.#options;
+    const { raftAddress, oldId } = replacement;
+    if (kind === "begin" || kind === "cancel") {
+      await store.commit({ kind: "setMasterReplacement", replacement: kind === "begin" ? replacement : undefined });
+      return;
+    }
+    const { replicaId } = await (kind === "add" ? addMaster : removeMaster)(store, raftAddress);
+    const why = kind === "add" ? `it replaces master ${oldId}` : "it has lost its data";
+    await store.commit({
+      kind: "appendEvent",
+      severity: "warning",
+      event: kind === "add" ? "masters.added" : "masters.removed",
+      subject: "",
+      text: `master ${replicaId} at ${raftAddress}: ${why}`,
+      atMs: env.wallClockMs(),
+    });
+  }
+}

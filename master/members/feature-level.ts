@@ -1,0 +1,54 @@
+/**
+ * Raises the feature level of shard 0 as soon as all masters support a higher one, and the hosts allow it
+ * (master/plan/host-levels.ts).
+ *
+ * Invariants: a master that is silent, or has not reported its version, counts as level 0. The level is never lowered,
+ * so masters of older versions cannot take part afterwards (master-builds.ts).
+ */
+import type { Logger } from "../../shared/env/env.js";
+import { HOSTS_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
+import { levelLines, type PlanView } from "../plan/index.js";
+import type { MasterState } from "./master-members.js";
+import type { Store } from "./store.js";
+
+type Member = Pick<MasterState, "reachable" | "featureLevel">;
+
+/** The highest level that all members support; 0 if one of them is unknown. */
+export function levelOfAll(members: readonly Member[]): number {
+  const levels = members.map(({ reachable, featureLevel }) => (reachable ? featureLevel : 0));
+  return levels.length === 0 ? 0 : Math.min(...levels);
+}
+
+/** `members` and `hostsLevel` must be read in the turn of the call, so that they are current. */
+export async function raiseFeatureLevel(
+  store: Pick<Store, "view" | "raiseFeatureLevel" | "commit">,
+  members: readonly Member[],
+  hostsLevel: number,
+  wallClockMs: number,
+): Promise<void> {
+  const level = Math.min(levelOfAll(members), hostsLevel);
+  if (level <= store.view().featureLevel) return;
+  await store.raiseFeatureLevel(level);
+  const who = level < HOSTS_LEVEL_MIN ? "masters" : "masters and hosts";
+  const text = `feature level ${level} is in force: ${who} need version ${versionOfLevel(level)} or later`;
+  const event = { kind: "appendEvent", severity: "info", event: "masters.level" } as const;
+  await store.commit({ ...event, subject: "", text, atMs: wallClockMs });
+}
+
+/** Logs the hosts that hold the level back or are too old for it, when they change. */
+export class VersionLog {
+  readonly #logger: Pick<Logger, "warn">;
+  #lines: readonly string[] = [];
+
+  constructor(logger: Pick<Logger, "warn">) {
+    this.#logger = logger;
+  }
+
+  write(view: PlanView | undefined): void {
+    // A new leader has not heard all hosts yet.
+    if (view === undefined || view.detector.mode === "warming") return;
+    const lines = levelLines(view);
+    for (const text of lines) if (!this.#lines.includes(text)) this.#logger.warn({ text }, "versions of hosts");
+    this.#lines = lines;
+  }
+}

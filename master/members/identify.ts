@@ -1,0 +1,112 @@
+/**
+ * Decides which replica of shard 0 a master process runs: the one whose data is in its directory, the one that running
+ * masters have added for its address, or, if no master has ever run, the one in the list of initial masters.
+ *
+ * Invariants: an empty directory never takes the id of a member that may have voted. It never creates a second shard 0
+ * while another one answers (BootstrapGuard detects those that do not answer at this moment).
+ */
+import { OpError } from "../../shared/errors.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
+import type { Role } from "../../shared/types/membership.js";
+
+export interface MasterMember {
+  readonly replicaId: ReplicaId;
+  readonly raftAddress: string;
+  readonly apiAddress: string;
+}
+
+/** Shard 0 as reported by a running master. */
+export interface KnownMasters {
+  /**
+   * Shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because it never
+   * changes.
+   */
+  readonly led: boolean;
+  readonly lineage: number;
+  readonly configChangeIndex: number;
+  readonly members: readonly { readonly replicaId: ReplicaId; readonly raftAddress: string; readonly role: Role }[];
+}
+
+export interface MasterStart {
+  readonly replicaId: ReplicaId;
+  /** initial: with the configured members. join: added to a running shard 0. restart: with existing data. */
+  readonly how: "initial" | "join" | "restart";
+  /** Removed replicas whose data is deleted first. */
+  readonly removed: readonly ReplicaId[];
+}
+
+export interface MasterPlace {
+  readonly raftAddress: string;
+  readonly dataDir: string;
+  /** The configured initial masters. */
+  readonly initial: readonly MasterMember[];
+}
+
+/**
+ * `present`: replicas of shard 0 with data in the directory. Errors: DL_ERR_ALREADY_BOOTSTRAPPED (the running masters
+ * do not know this address), DL_ERR_DATA_LOST (they know it, but its data is gone), DL_ERR_HOST_MISMATCH (the directory
+ * belongs to another master), DL_ERR_INVALID_CONFIG (no master runs, and the list does not contain this one),
+ * DL_ERR_NOT_LEADER (the running masters have no leader, so their answer is not reliable).
+ */
+export function identify(
+  place: MasterPlace,
+  present: readonly ReplicaId[],
+  known: KnownMasters | undefined,
+): MasterStart {
+  const { raftAddress, dataDir } = place;
+  const [own] = present;
+  const here = known?.members.find((m) => m.raftAddress === raftAddress);
+  if (own === undefined) return known === undefined ? firstStart(place) : newcomer(place, known);
+  const restart: MasterStart = { replicaId: own, how: "restart", removed: [] };
+  const elsewhere = known?.members.find((m) => m.replicaId === own && m.raftAddress !== raftAddress);
+  if (elsewhere !== undefined) {
+    const self = here === undefined ? raftAddress : `master ${here.replicaId}`;
+    const what = `${dataDir} is the directory of master ${own}, this is ${self}`;
+    throw new OpError("DL_ERR_HOST_MISMATCH", what);
+  }
+  // The master at this address was replaced by a new id, for example after it lost its votes. The directory starts
+  // again under the new id.
+  const replaced =
+    known?.led === true && here !== undefined && here.role === "nonVoting" && !present.includes(here.replicaId);
+  return replaced ? { replicaId: here.replicaId, how: "join", removed: present } : restart;
+}
+
+function firstStart({ raftAddress, initial }: MasterPlace): MasterStart {
+  const self = initial.find((m) => m.raftAddress === raftAddress);
+  if (self !== undefined) return { replicaId: self.replicaId, how: "initial", removed: [] };
+  const list = initial.map((m) => m.raftAddress).join(", ");
+  const what = `${raftAddress} is not one of the configured masters (${list}), and none of those answers`;
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}
+
+function newcomer(place: MasterPlace, known: KnownMasters): MasterStart {
+  const { raftAddress, initial, dataDir } = place;
+  if (!known.led) {
+    if (isFirstMembership(known, initial)) return firstStart(place);
+    const list = known.members.map((m) => `master ${m.replicaId} at ${m.raftAddress}`).join(", ");
+    throw new OpError(
+      "DL_ERR_NOT_LEADER",
+      `${list} run without a leader; ${dataDir} is empty: start it when they have one`,
+    );
+  }
+  const here = known.members.find((m) => m.raftAddress === raftAddress);
+  if (here === undefined) {
+    const list = known.members.map((m) => m.raftAddress).join(", ");
+    throw new OpError("DL_ERR_ALREADY_BOOTSTRAPPED", `masters run at ${list}, ${raftAddress} is not one of them`);
+  }
+  if (here.role !== "voter") return { replicaId: here.replicaId, how: "join", removed: [] };
+  if (isFirstMembership(known, initial)) return { replicaId: here.replicaId, how: "initial", removed: [] };
+  const what = `master ${here.replicaId} at ${raftAddress} is already a voter, but ${dataDir} has none of its data`;
+  throw new OpError("DL_ERR_DATA_LOST", `${what}: drumline master replace ${raftAddress}`);
+}
+
+/**
+ * True if the membership is still the one created from this list. Then the other masters know whether this one ever
+ * ran.
+ */
+function isFirstMembership({ lineage, configChangeIndex, members }: KnownMasters, initial: readonly MasterMember[]) {
+  if (lineage !== 0 || configChangeIndex > initial.length || members.length !== initial.length) return false;
+  return initial.every((m) => {
+    return members.some((k) => k.replicaId === m.replicaId && k.raftAddress === m.raftAddress && k.role === "voter");
+  });
+}

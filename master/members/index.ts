@@ -1,0 +1,18 @@
+/** Public interface of master/members: this master's replica of shard 0, and the membership of the masters. */
+export { confirmMove, type Move } from "./confirm-move.js";
+export { EmptyMasters } from "./empty-masters.js";
+export { raiseFeatureLevel, VersionLog } from "./feature-level.js";
+export { identify, type KnownMasters, type MasterMember } from "./identify.js";
+export { MasterCertificates } from "./master-certificates.js";
+export {
+  addMaster,
+  handOverToNext,
+  type MasterState,
+  mastersOf,
+  planAdd,
+  planRemove,
+  removeMaster,
+} from "./master-members.js";
+export { MasterPeers, type PeerAnswer } from "./master-peers.js";
+export { SPARE_POLL_MS, SpareMasters } from "./spare-masters.js";
+export { Store } from "./store.js";

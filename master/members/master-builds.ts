@@ -1,0 +1,55 @@
+/**
+ * Keeps the versions of the other masters, which they send when they connect, and refuses connections between masters
+ * if one of them does not support the current feature level. A master that skipped unknown commands would permanently
+ * differ from the others.
+ */
+import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
+import { OpError } from "../../shared/errors.js";
+import { type Build, FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
+
+export class MasterBuilds implements PeerRules {
+  readonly #levelInForce: () => number;
+  readonly #builds = new Map<string, Build>();
+  /**
+   * The level that is being proposed. Peers that do not support it are refused already, so that none reconnects with an
+   * older version meanwhile.
+   */
+  #proposed = 0;
+  #fault: OpError | undefined;
+
+  /** Wall clock at the start of this master. */
+  readonly startedAtMs: number;
+
+  constructor(levelInForce: () => number, startedAtMs: number) {
+    this.#levelInForce = levelInForce;
+    this.startedAtMs = startedAtMs;
+  }
+
+  /** Set if peers require a feature level that this version does not support. */
+  get fault(): OpError | undefined {
+    return this.#fault;
+  }
+
+  /** Undefined if the master at this address has not connected since this one started. */
+  of(raftAddress: string): Build | undefined {
+    return this.#builds.get(raftAddress);
+  }
+
+  readonly requiredLevel = (): number => Math.max(this.#levelInForce(), this.#proposed);
+
+  readonly onPeer = ({ raftAddress, requiredLevel, ...build }: PeerBuild): void => {
+    this.#builds.set(raftAddress, build);
+    if (requiredLevel <= FEATURE_LEVEL) return;
+    this.#fault ??= new OpError("DL_ERR_VERSION", newerNeeded(requiredLevel));
+    throw this.#fault;
+  };
+
+  async whileProposing<T>(level: number, propose: () => Promise<T>): Promise<T> {
+    this.#proposed = level;
+    try {
+      return await propose();
+    } finally {
+      this.#proposed = 0;
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * When the certificates of the masters expire, and their warnings about access. The leader asks the others again and
+ * again, to see changes.
+ */
+import { type Env, noMetrics } from "../../shared/env/env.js";
+import { ExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
+import type { CertificateExpiry } from "../../shared/types/control.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import type { MasterPeers } from "./master-peers.js";
+
+const ASK_MS = 10_000;
+/** After a master has not answered. A new leader has not heard all masters yet. */
+const ASK_AGAIN_MS = 2_000;
+
+export class MasterCertificates {
+  readonly #env: Env;
+  readonly #peers: MasterPeers;
+  readonly #own: ExpiryWatch | undefined;
+  /** The last answers stay, because a master whose certificate has expired cannot be asked. */
+  readonly #others = new Map<number, CertificateExpiry>();
+  readonly #warningsOfOthers = new Map<number, readonly string[]>();
+  readonly #ports = new Set<() => string | undefined>();
+  #askAtMs = 0;
+
+  constructor(env: Env, mutualTls: MutualTls | undefined, peers: MasterPeers) {
+    this.#env = env;
+    this.#peers = peers;
+    // The replica of shard 0 has the metric.
+    this.#own = mutualTls && new ExpiryWatch(mutualTls, { ...env, metrics: noMetrics });
+  }
+
+  /** Undefined without certificates. */
+  get own(): CertificateExpiry | undefined {
+    return this.#own?.current;
+  }
+
+  /** Undefined if that master has not answered this one. */
+  of(replicaId: number): CertificateExpiry | undefined {
+    return this.#others.get(replicaId);
+  }
+
+  /** Includes the warning of an API port in `warnings`, until the returned function is called. */
+  addPort(warning: () => string | undefined): () => void {
+    this.#ports.add(warning);
+    return () => void this.#ports.delete(warning);
+  }
+
+  /** The refused files and open ports of this master. */
+  get warnings(): string[] {
+    const all = [this.#own?.refusal, ...[...this.#ports].map((warning) => warning())];
+    return all.filter((warning) => warning !== undefined);
+  }
+
+  /** The `warnings` in the last answer of another master. */
+  warningsOf(replicaId: number): readonly string[] {
+    return this.#warningsOfOthers.get(replicaId) ?? [];
+  }
+
+  /** Asks the other masters, unless it has just done so. Never rejects. */
+  async refresh(): Promise<void> {
+    if (this.#own === undefined || this.#env.now() < this.#askAtMs) return;
+    this.#askAtMs = Number.POSITIVE_INFINITY;
+    const answers = await Promise.all(this.#peers.askEach(MASTER_SERVICE.describeMaster, {}));
+    for (const { master, reply } of answers) {
+      if (reply === undefined || reply.certificateExpiresAtMs === 0) continue;
+      const { certificateExpiresAtMs: expiresAtMs, caExpiresAtMs } = reply;
+      this.#others.set(master.replicaId, { expiresAtMs, caExpiresAtMs });
+      this.#warningsOfOthers.set(master.replicaId, reply.accessWarnings);
+    }
+    this.#askAtMs = this.#env.now() + (answers.every(({ reply }) => reply !== undefined) ? ASK_MS : ASK_AGAIN_MS);
+  }
+
+  close(): void {
+    this.#own?.close();
+  }
+}

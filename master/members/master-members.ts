@@ -1,0 +1,217 @@
+/**
+ * Membership of the masters, i.e. of shard 0. Operators, spare-masters.ts and empty-masters.ts change it, one member
+ * at a time. A new master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is
+ * refused if the remaining voters would not have a live quorum.
+ */
+
+import { OpError } from "../../shared/errors.js";
+import { portAbove } from "../../shared/input/host-port.js";
+import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
+import type { Build } from "../../shared/types/features.js";
+import { MASTER_SHARD, type ReplicaId } from "../../shared/types/ids.js";
+import { type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
+import type { MasterMember } from "./identify.js";
+import type { Store } from "./store.js";
+
+export interface MasterState extends MasterMember {
+  readonly role: Role;
+  readonly isLeader: boolean;
+  /** As far as this master can know: a leader hears from all live masters, a follower only from its leader. */
+  readonly reachable: boolean;
+  readonly lagEntries: number;
+  /** From the last connection; empty and 0 if it has not connected to this master. */
+  readonly version: string;
+  readonly featureLevel: number;
+  /** Its wall clock when it was started, in milliseconds since 1970; 0 if unknown. */
+  readonly startedAtMs: number;
+}
+
+/** A master that the leader has not heard from for this long counts as unreachable. */
+const SILENT_MS = 2_000;
+/** Maximum lag, in entries, at which a new master is promoted. The engine checks again. */
+const LAG_MAX = 100;
+/** Time for a master that was added to learn of it, start, and answer. */
+const JOIN_MS = 20_000;
+const STEP = { timeoutMs: 5_000 };
+const NOT_TOLD: Build = { version: "", featureLevel: 0 };
+
+/** The gRPC port of a master is its Raft port + 1, unless the list of initial masters contains another address. */
+function apiAddressOf(raftAddress: string, initial: readonly MasterMember[]): string {
+  const listed = initial.find((m) => m.raftAddress === raftAddress);
+  if (listed !== undefined) return listed.apiAddress;
+  return portAbove(raftAddress, 1);
+}
+
+/** All masters from the view of this one. Until its replica has applied anything, these are the `initial` ones. */
+export function mastersOf(store: Store, initial: readonly MasterMember[]): MasterState[] {
+  const info = store.info();
+  const { membership } = info;
+  const known = (replicaId: ReplicaId, raftAddress: string): MasterState => {
+    const apiAddress = apiAddressOf(raftAddress, initial);
+    const role = (membership === undefined ? undefined : roleOf(membership, replicaId)) ?? "voter";
+    const isLeader = replicaId === info.leaderId;
+    const progress = info.progress.find((p) => p.replicaId === replicaId);
+    const heard = info.isLeader ? isHeard(progress) : isLeader;
+    const lagEntries = progress === undefined ? 0 : Math.max(0, info.commit - progress.match);
+    const reachable = replicaId === store.replicaId || heard;
+    const { startedAtMs = 0, ...build } = store.buildOf(raftAddress) ?? NOT_TOLD;
+    return { replicaId, raftAddress, apiAddress, role, isLeader, reachable, lagEntries, ...build, startedAtMs };
+  };
+  if (membership === undefined) return initial.map((m) => known(m.replicaId, m.raftAddress));
+  return [...membersOf(membership)]
+    .map(([id, address]) => known(id, address))
+    .sort((a, b) => a.replicaId - b.replicaId);
+}
+
+function isHeard(progress: MemberProgress | undefined): boolean {
+  return progress !== undefined && progress.match > 0 && progress.silentMs < SILENT_MS;
+}
+
+/** On the leader: true if it hears this master, which has nearly all entries. */
+export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  const progress = info.progress.find((p) => p.replicaId === replicaId);
+  return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
+}
+
+/** On the leader: for how long it has not heard this master. The time begins again with each leadership. */
+export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
+  return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
+}
+
+/** On the leader: true if this master without a vote answers, or may still be starting. */
+export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  return silentMs(info, replicaId) < JOIN_MS;
+}
+
+/** Why the leader must not replace masters by itself; empty = it may. */
+export function whyMastersStay(store: Pick<Store, "view" | "lineage">): string {
+  const { deploymentId, scheduler, confirmedLineage } = store.view();
+  if (deploymentId === 0) return "the deployment is not initialised";
+  if (store.lineage() > confirmedLineage) return "the recovery of the masters is not confirmed";
+  return scheduler.paused ? "the scheduler is paused" : "";
+}
+
+/** On the leader: the voters that it does not hear. */
+export function silentVoters({ membership, progress, replicaId }: ClusterInfo): ReplicaId[] {
+  const others = [...(membership?.voters.keys() ?? [])].filter((id) => id !== replicaId);
+  return others.filter((id) => !isHeard(progress.find((p) => p.replicaId === id)));
+}
+
+/** On the leader: promotes a new master that has caught up. A failure is retried in the next cycle. */
+export async function promoteMasters(
+  store: Store,
+  mayVote: (info: ClusterInfo, raftAddress: string) => boolean,
+): Promise<void> {
+  const info = store.info();
+  const { membership } = info;
+  if (!info.isLeader || membership === undefined || membership.nonVotings.size === 0) return;
+  for (const [replicaId, target] of membership.nonVotings) {
+    if (!isCaughtUp(info, replicaId) || !mayVote(info, target)) continue;
+    await store.host.syncRequestAddReplica(MASTER_SHARD, replicaId, target, membership.configChangeIndex, STEP);
+    return;
+  }
+}
+
+export interface MasterChange {
+  readonly replicaId: ReplicaId;
+  /** False if nothing has to be changed. */
+  readonly needed: boolean;
+  readonly plan: readonly string[];
+}
+
+/** Describes what adding a master at this address would do. Throws DL_ERR_NOT_LEADER if this master does not lead. */
+export function planAdd(store: Store, raftAddress: string): MasterChange {
+  const info = store.info();
+  const membership = leadersMembership(info);
+  for (const [replicaId, target] of membersOf(membership)) {
+    if (target !== raftAddress) continue;
+    const role = roleOf(membership, replicaId);
+    const plan = role === "voter" ? "is already a master" : "was added before; start it, and it becomes a voter";
+    return { replicaId, needed: false, plan: [`${raftAddress} ${plan} (master ${replicaId})`] };
+  }
+  const replicaId = nextMasterId(membership);
+  const start = `start it on an empty directory; it becomes a voter once it has caught up`;
+  const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
+  for (const silent of membership.voters.size % 2 === 1 ? silentVoters(info) : []) {
+    plan.push(
+      `master ${silent} is silent: if it is lost, remove it before you start the new one, whose vote raises the quorum`,
+    );
+  }
+  return { replicaId, needed: true, plan };
+}
+
+export async function addMaster(store: Store, raftAddress: string): Promise<MasterChange> {
+  const change = planAdd(store, raftAddress);
+  if (!change.needed) return change;
+  const { configChangeIndex } = leadersMembership(store.info());
+  await store.host.syncRequestAddNonVoting(MASTER_SHARD, change.replicaId, raftAddress, configChangeIndex, STEP);
+  return change;
+}
+
+/**
+ * Describes what removing the master at this address would do. Throws DL_ERR_UNSAFE if the remaining live voters would
+ * be fewer than their quorum.
+ */
+export function planRemove(store: Store, raftAddress: string): MasterChange {
+  const info = store.info();
+  const membership = leadersMembership(info);
+  const found = [...membersOf(membership)].find(([, target]) => target === raftAddress);
+  if (found === undefined) {
+    return { replicaId: 0, needed: false, plan: [`no master found at ${raftAddress}`] };
+  }
+  const [replicaId] = found;
+  const plan = [`master ${replicaId} at ${raftAddress} is removed permanently`];
+  if (!membership.voters.has(replicaId)) return { replicaId, needed: true, plan };
+  const rest = [...membership.voters.keys()].filter((id) => id !== replicaId);
+  const live = rest.filter((id) => id === info.replicaId || isHeard(info.progress.find((p) => p.replicaId === id)));
+  const quorum = Math.floor(rest.length / 2) + 1;
+  if (rest.length === 0) throw new OpError("DL_ERR_UNSAFE", `master ${replicaId} is the only one`);
+  if (live.length < quorum) {
+    const what = `without master ${replicaId}, ${live.length} of ${rest.length} are reachable, ${quorum} are needed`;
+    throw new OpError("DL_ERR_UNSAFE", what);
+  }
+  if (rest.length < 3) plan.push(`${rest.length} are left: add others soon, three survive the loss of one`);
+  return { replicaId, needed: true, plan };
+}
+
+/** On the leader: transfers its leadership to the next voter that it hears, in the order of ids, and returns that one. */
+export async function handOverToNext(store: Store): Promise<ReplicaId | undefined> {
+  const { progress, membership, replicaId } = store.info();
+  const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
+  const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
+  const to = ids.find((id) => id > replicaId) ?? ids[0];
+  if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD, to, STEP);
+  return to;
+}
+
+/**
+ * If the leader itself is to be removed, it transfers its leadership and rejects with DL_ERR_NOT_LEADER. The caller
+ * must then ask the new leader.
+ */
+export async function removeMaster(store: Store, raftAddress: string): Promise<MasterChange> {
+  const change = planRemove(store, raftAddress);
+  if (!change.needed) return change;
+  const { configChangeIndex } = leadersMembership(store.info());
+  if (change.replicaId === store.replicaId) {
+    await handOverToNext(store);
+    throw new OpError(
+      "DL_ERR_NOT_LEADER",
+      `master ${change.replicaId} transferred leadership, because it is being removed`,
+    );
+  }
+  await store.host.syncRequestDeleteReplica(MASTER_SHARD, change.replicaId, configChangeIndex, STEP);
+  return change;
+}
+
+function leadersMembership({ isLeader, membership, leaderId }: ClusterInfo): Membership {
+  if (isLeader && membership !== undefined) return membership;
+  throw new OpError("DL_ERR_NOT_LEADER", leaderId === 0 ? "no master leads" : `master ${leaderId} leads`);
+}
+
+/** The id that the next master gets. Ids are never used again. */
+export function nextMasterId(m: Membership): ReplicaId {
+  let highest = 0;
+  for (const [id] of membersOf(m)) highest = Math.max(highest, id);
+  for (const id of m.removed) highest = Math.max(highest, id);
+  return highest + 1;
+}

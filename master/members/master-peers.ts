@@ -1,0 +1,60 @@
+/** Calls from the leading master to the other masters, for what each has on its own machine: backups, certificates. */
+import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { Connection } from "../../shared/client/hosts/connection.js";
+import { HostLink, limitOf } from "../../shared/client/hosts/host-link.js";
+import { OpError } from "../../shared/errors.js";
+import type { Method } from "../../shared/wire/index.js";
+import type { MasterState } from "./master-members.js";
+
+/** Below the default timeout of clients, who wait for these calls. */
+const TIMEOUT_MS = 5_000;
+
+export type PeerAnswer<Reply> = { readonly master: MasterState } & (
+  | { readonly reply: Reply; readonly error?: undefined }
+  | { readonly reply?: undefined; readonly error: unknown }
+);
+
+export class MasterPeers {
+  /** All masters but this one. */
+  readonly others: () => readonly MasterState[];
+  readonly #credentials: ClientAccess;
+  readonly #links = new Map<string, HostLink>();
+  #access: Access | undefined;
+  #isClosed = false;
+
+  constructor(others: () => readonly MasterState[], credentials: ClientAccess) {
+    this.others = others;
+    this.#credentials = credentials;
+  }
+
+  /** Asks all other masters at once. The promises never reject. */
+  askEach<Request, Reply>(
+    method: Method<Request, unknown, never, Reply, false>,
+    request: Request,
+  ): Promise<PeerAnswer<Reply>>[] {
+    return this.others().map((master) => this.ask(master, method, request));
+  }
+
+  /** A master that the leader does not hear in shard 0 is not waited for. Never rejects. */
+  async ask<Request, Reply>(
+    master: MasterState,
+    method: Method<Request, unknown, never, Reply, false>,
+    request: Request,
+  ): Promise<PeerAnswer<Reply>> {
+    const { apiAddress, reachable } = master;
+    try {
+      if (!reachable || this.#isClosed) throw new OpError("DL_ERR_UNREACHABLE", apiAddress);
+      this.#access ??= Access.of(this.#credentials);
+      const link = this.#links.get(apiAddress) ?? new HostLink(new Connection(apiAddress, this.#access));
+      this.#links.set(apiAddress, link);
+      return { master, reply: await link.call(method, request, limitOf(TIMEOUT_MS)) };
+    } catch (error) {
+      return { master, error };
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const link of this.#links.values()) link.close();
+  }
+}

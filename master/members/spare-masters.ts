@@ -1,0 +1,191 @@
+/**
+ * Replaces masters that are dead, where the operator has named spare masters (setting `spareMasters`). The leader adds
+ * a spare without a vote. When it has caught up, it is promoted (master-members.ts) and the dead master is removed.
+ *
+ * Invariants: one change at a time. A dead master is removed only when a successor has caught up, or if there are more
+ * masters than configured. If the promotion would raise the quorum, the removal comes first, for the reason given in
+ * master/plan/repair/replacement.ts. A spare that does not join is given up for another one.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import type { ClusterInfo } from "../../shared/types/control.js";
+import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
+import {
+  addMaster,
+  isCaughtUp,
+  isJoining,
+  promoteMasters,
+  removeMaster,
+  silentMs,
+  silentVoters,
+  whyMastersStay,
+} from "./master-members.js";
+import type { Store } from "./store.js";
+
+/** Interval at which a waiting spare asks the masters whether it is needed. */
+export const SPARE_POLL_MS = 5_000;
+/** A spare counts as running for this long after it has asked. */
+const RUNNING_MS = 3 * SPARE_POLL_MS;
+/** A running spare that was given up is not preferred for this long, so that two broken ones do not alternate fast. */
+const RETRY_MS = 120_000;
+
+export interface SpareOptions {
+  readonly env: Env;
+  readonly store: Store;
+  /** Raft addresses of the spare masters. */
+  readonly spares: readonly string[];
+  /** Number of configured masters. */
+  readonly wanted: number;
+  /** Silence after which a master counts as dead. */
+  readonly deadMs: number;
+}
+
+export interface SpareStep {
+  readonly kind: "add" | "remove";
+  readonly raftAddress: string;
+  readonly why: string;
+}
+
+export interface SpareState {
+  readonly raftAddress: string;
+  /** ready: it runs and waits. silent: it is not a member and has not asked lately. joining, voter: it is a member. */
+  readonly state: "ready" | "silent" | "joining" | "voter";
+}
+
+interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
+  /** Spares that are known to run. Those of versions before 0.3 do not say so, and are tried in turn. */
+  readonly running?: readonly string[];
+  /** Addresses that this master has added or removed. */
+  readonly tried?: readonly string[];
+  /** The member that was added in the place of one without data (empty-masters.ts). It is given up like a spare. */
+  readonly successorId?: ReplicaId | undefined;
+}
+
+/** The next change from the view of the leader; undefined = none is needed or possible. */
+export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | undefined {
+  const { membership } = info;
+  const { spares, wanted, running = [], tried = [] } = rules;
+  if (!info.isLeader || membership === undefined || spares.length === 0) return undefined;
+  const { voters, nonVotings } = membership;
+  const dead = deadMaster(info, rules);
+  const joining = [...nonVotings.keys()].filter((id) => isJoining(info, id));
+  const isSucceeded = voters.size % 2 === 1 && joining.some((id) => isCaughtUp(info, id));
+  if (dead !== undefined && (voters.size > wanted || isSucceeded)) return { kind: "remove", ...dead };
+
+  const isCandidate = (id: ReplicaId, at: string): boolean => spares.includes(at) || id === rules.successorId;
+  const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
+  const failed =
+    raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
+  // The failed spare stays until the next one is added. If the dead master is gone already, only this tells a new
+  // leader that a replacement is unfinished.
+  const need = dead ?? (voters.size < wanted ? failed : undefined);
+  if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
+    return { kind: "remove", ...failed };
+  }
+  if (need === undefined || joining.length > 0) return undefined;
+  const free = freeSpares(membership, spares);
+  const promising = free.find((at) => running.includes(at)) ?? free.find((at) => !tried.includes(at));
+  const next = promising ?? (failed === undefined ? free[0] : undefined);
+  return next === undefined ? undefined : { kind: "add", raftAddress: next, why: need.why };
+}
+
+function deadMaster(info: ClusterInfo, { deadMs }: Rules): Omit<SpareStep, "kind"> | undefined {
+  for (const [replicaId, raftAddress] of info.membership?.voters ?? []) {
+    const forMs = silentMs(info, replicaId);
+    if (replicaId === info.replicaId || forMs < deadMs) continue;
+    return { raftAddress, why: `master ${replicaId} at ${raftAddress} is silent for ${Math.round(forMs / 1_000)} s` };
+  }
+  return undefined;
+}
+
+function freeSpares(membership: Membership, spares: readonly string[]): string[] {
+  const used = new Set([...membersOf(membership)].map(([, target]) => target));
+  return spares.filter((spare) => !used.has(spare));
+}
+
+/**
+ * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. That voter
+ * either returns or is removed first. A new leader needs `deadMs` again to find it dead.
+ */
+export function isPromotionEarly(info: ClusterInfo): boolean {
+  return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
+}
+
+export class SpareMasters {
+  readonly #options: SpareOptions;
+  /** By address: the last time at which the spare asked, and at which this master added or removed it. */
+  readonly #askedMs = new Map<string, TimeMs>();
+  readonly #triedMs = new Map<string, TimeMs>();
+
+  constructor(options: SpareOptions) {
+    this.#options = options;
+  }
+
+  /** A process says that it is the spare at this address, and waits. This only decides which spare is tried first. */
+  onAsked(raftAddress: string): void {
+    if (this.#options.spares.includes(raftAddress)) this.#askedMs.set(raftAddress, this.#options.env.now());
+  }
+
+  list(): SpareState[] {
+    const { voters, nonVotings } = this.#options.store.membership() ?? {};
+    return this.#options.spares.map((raftAddress) => {
+      if ([...(voters?.values() ?? [])].includes(raftAddress)) return { raftAddress, state: "voter" };
+      if ([...(nonVotings?.values() ?? [])].includes(raftAddress)) return { raftAddress, state: "joining" };
+      return { raftAddress, state: this.#isRecent(this.#askedMs, raftAddress, RUNNING_MS) ? "ready" : "silent" };
+    });
+  }
+
+  /** On the leader: what the replacement of a master waits for; empty = nothing. */
+  waiting(): string {
+    const info = this.#options.store.info();
+    if (!info.isLeader || this.#options.spares.length === 0) return "";
+    const dead = deadMaster(info, this.#options);
+    const texts = dead === undefined ? [] : [dead.why];
+    for (const [replicaId, raftAddress] of info.membership?.nonVotings ?? []) {
+      const silent = silentVoters(info).join(", ");
+      if (!isCaughtUp(info, replicaId)) texts.push(`waiting for the master at ${raftAddress} to start and catch up`);
+      else if (isPromotionEarly(info))
+        texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
+    }
+    if (dead === undefined) return texts.join("; ");
+    const whyNot = whyMastersStay(this.#options.store);
+    if (whyNot !== "") texts.push(whyNot);
+    else if (texts.length === 1 && nextSpareStep(info, this.#options) === undefined) texts.push("no spare is free");
+    return texts.join("; ");
+  }
+
+  /** On the leader: makes the next change of the masters, also for those that operators add. */
+  async advance(): Promise<void> {
+    const { store, spares } = this.#options;
+    await this.#replace();
+    await promoteMasters(store, (info, raftAddress) => !(spares.includes(raftAddress) && isPromotionEarly(info)));
+  }
+
+  #isRecent(times: ReadonlyMap<string, TimeMs>, raftAddress: string, withinMs: number): boolean {
+    return this.#options.env.now() - (times.get(raftAddress) ?? Number.NEGATIVE_INFINITY) < withinMs;
+  }
+
+  /** A failure is retried in the next cycle. */
+  async #replace(): Promise<void> {
+    const { env, store, ...rules } = this.#options;
+    if (rules.spares.length === 0 || whyMastersStay(store) !== "") return;
+    const running = rules.spares.filter(
+      (at) => this.#isRecent(this.#askedMs, at, RUNNING_MS) && !this.#isRecent(this.#triedMs, at, RETRY_MS),
+    );
+    const successorId = store.view().masterReplacement?.newId;
+    const step = nextSpareStep(store.info(), { ...rules, running, tried: [...this.#triedMs.keys()], successorId });
+    if (step === undefined) return;
+    const { kind, raftAddress, why } = step;
+    try {
+      const { replicaId } = await (kind === "add" ? addMaster : removeMaster)(store, raftAddress);
+      this.#triedMs.set(raftAddress, env.now());
+      const text = `${kind === "add" ? "spare " : ""}master ${replicaId} at ${raftAddress}: ${why}`;
+      const event = kind === "add" ? "masters.added" : "masters.removed";
+      const base = { kind: "appendEvent", severity: "warning", event, subject: "" } as const;
+      await store.commit({ ...base, text, atMs: env.wallClockMs() });
+    } catch (error) {
+      env.logger.debug({ error: errorText(error), ...step }, "a dead master is not replaced yet");
+    }
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * Access to shard 0: its local state, its leader, and proposals with typed results. Shard 0 runs on an ordinary
+ * NodeHost.
+ */
+
+import { NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
+import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
+import type { ClusterInfo } from "../../shared/types/control.js";
+import { type Build, FEATURE_LEVEL } from "../../shared/types/features.js";
+import { MASTER_SHARD, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
+import {
+  type Command,
+  type CommandResult,
+  checkSupported,
+  decodeResult,
+  encodeCommand,
+  MasterDb,
+  type MasterView,
+  type ShardRecord,
+} from "../db/index.js";
+import { identify, type KnownMasters, type MasterMember } from "./identify.js";
+import { MasterBuilds } from "./master-builds.js";
+
+const PROPOSE_TIMEOUT_MS = 5_000;
+const HANDOVER_TIMEOUT_MS = 1_000;
+/** Error codes for faults that Raft reports without one. */
+const FAULT_CODES: ReadonlyMap<string, string> = new Map([
+  ["removed", "DL_ERR_REPLICA_REMOVED"],
+  ["superseded", "DL_ERR_REPLICA_SUPERSEDED"],
+]);
+const NO_LEADER = { leaderId: 0, term: 0 };
+
+export interface StoreOptions extends NodeHostOptions {
+  /** The configured initial masters. */
+  readonly members: readonly MasterMember[];
+  /** State of shard 0 according to running masters; undefined: none answers. `present`: replicas with data here. */
+  readonly known: (present: readonly ReplicaId[]) => Promise<KnownMasters | undefined>;
+  /** See `MasterOptions.assumeNew`. */
+  readonly assumeNew?: boolean | undefined;
+  /** Called after commands were applied to the local replica. */
+  readonly onApplied: () => void;
+}
+
+export interface Leadership {
+  readonly leading: boolean;
+  readonly leaderId: ReplicaId;
+  readonly term: Term;
+}
+
+interface StoreParts {
+  readonly host: NodeHost;
+  readonly db: MasterDb;
+  readonly replicaId: ReplicaId;
+  readonly address: string;
+  readonly builds: MasterBuilds;
+}
+
+export class Store {
+  readonly #host: NodeHost;
+  readonly #db: MasterDb;
+  readonly #replicaId: ReplicaId;
+  /** The address that others use, which may differ from the listen address. */
+  readonly #address: string;
+  readonly #builds: MasterBuilds;
+
+  private constructor({ host, db, replicaId, address, builds }: StoreParts) {
+    this.#address = address;
+    this.#builds = builds;
+    this.#host = host;
+    this.#db = db;
+    this.#replicaId = replicaId;
+  }
+
+  /** Opens the directory and starts this master's replica of shard 0, for the first time or again. */
+  static async open(options: StoreOptions): Promise<Store> {
+    const { members, known: ask, onApplied, assumeNew, ...rest } = options;
+    const { raftAddress, dataDir } = rest;
+    const db = new MasterDb(onApplied);
+    const builds = new MasterBuilds(() => db.featureLevel, rest.env?.wallClockMs() ?? 0);
+    const transport = withPeerRules(builds, rest.factories?.transport);
+    const host = await NodeHost.open({ ...rest, factories: { ...rest.factories, transport } });
+    try {
+      const present = replicasHere(host, dataDir);
+      const known = await ask(present);
+      const start = identify({ raftAddress, dataDir, initial: members }, present, known);
+      for (const removed of start.removed) await host.removeData(MASTER_SHARD, removed);
+      const first = start.how === "initial" ? members : [];
+      const initial = new Map(first.map((m) => [m.replicaId, m.raftAddress]));
+      const { replicaId } = start;
+      // If shard 0 has a leader, the deployment is not new, so `assumeNew` is ignored.
+      const isNew = assumeNew === true && start.how !== "join" && known?.led !== true;
+      const snapshots = { snapshotEntries: 5_000, compactionOverhead: 1_000 };
+      const config = { shardId: MASTER_SHARD, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };
+      await host.startConcurrentReplica(initial, start.how === "join", () => db, config);
+      return new Store({ host, db, replicaId, address: raftAddress, builds });
+    } catch (error) {
+      await host.close();
+      throw db.refusal ?? error;
+    }
+  }
+
+  /** Used to change the membership of shard 0. */
+  get host(): NodeHost {
+    return this.#host;
+  }
+
+  get raftAddress(): string {
+    return this.#host.raftAddress;
+  }
+
+  get hostId(): string {
+    return this.#host.hostId;
+  }
+
+  /** The locally applied state. A new leader must call `catchUp` before it relies on it. */
+  view(): MasterView {
+    return this.#db.view();
+  }
+
+  /**
+   * One shard of `view()`. Prefer it for frequent reads while commands are applied, because each view causes copies.
+   */
+  shard(shardId: ShardId): ShardRecord | undefined {
+    return this.#db.shard(shardId);
+  }
+
+  /** The feature level of `view()`, without the copies that a view causes. */
+  get featureLevel(): number {
+    return this.#db.featureLevel;
+  }
+
+  leadership(): Leadership {
+    // Called for every report, so it avoids `info()`.
+    try {
+      const { leaderId, term } = this.#host.getLeaderId(MASTER_SHARD) ?? NO_LEADER;
+      return { leading: leaderId === this.#replicaId, leaderId, term };
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      return { leading: false, ...NO_LEADER }; // the replica does not run any more
+    }
+  }
+
+  lineage(): number {
+    return this.info().lineage;
+  }
+
+  /** Resolves when everything that was committed before the call is applied locally. */
+  async catchUp(): Promise<void> {
+    const { error } = await this.#host.readIndex(MASTER_SHARD, { timeoutMs: PROPOSE_TIMEOUT_MS }).completed;
+    if (error !== undefined) throw error;
+  }
+
+  /** Version and feature level of the master at this address, as received when it connected. */
+  buildOf(raftAddress: string): Build | undefined {
+    if (raftAddress === this.#address) {
+      return { version: VERSION, featureLevel: FEATURE_LEVEL, startedAtMs: this.#builds.startedAtMs };
+    }
+    return this.#builds.of(raftAddress);
+  }
+
+  /** Cannot be undone. From the call on, this master refuses others that do not support the level. */
+  raiseFeatureLevel(level: number): Promise<number> {
+    return this.#builds.whileProposing(level, () => this.commit({ kind: "setFeatureLevel", level }));
+  }
+
+  /**
+   * Commits one command and returns its result. Throws OpError if the command was not applied or its outcome is
+   * unknown, and DL_ERR_VERSION if some master may not support it.
+   */
+  async propose(command: Command): Promise<CommandResult> {
+    checkSupported(this.#db, command.kind);
+    const session = this.#host.getNoOPSession(MASTER_SHARD);
+    const result = await this.#host.syncPropose(session, encodeCommand(command), { timeoutMs: PROPOSE_TIMEOUT_MS });
+    return decodeResult(result);
+  }
+
+  /** Like `propose`, but also throws if the command is refused. Returns the id of the created object. */
+  async commit(command: Command): Promise<number> {
+    const { code, id, detail } = await this.propose(command);
+    if (code !== "ok") throw new OpError(code, detail);
+    return id;
+  }
+
+  get replicaId(): ReplicaId {
+    return this.#replicaId;
+  }
+
+  /**
+   * State of the local replica. On the leader it includes the progress of all members. It skips the hash of shard 0,
+   * because it is called in every cycle.
+   */
+  info(): ClusterInfo {
+    return this.#host.getShardInfo(MASTER_SHARD, { skipStateHash: true });
+  }
+
+  /** Locally applied membership of shard 0; undefined before the first entry is applied. */
+  membership(): Membership | undefined {
+    return this.info().membership;
+  }
+
+  /**
+   * Why this master can never take part (again): it was removed, its data is lost, its version is too old, or the
+   * directory belongs to another master.
+   */
+  fault(): OpError | undefined {
+    const tooOld = this.#db.refusal ?? this.#builds.fault;
+    if (tooOld !== undefined) return tooOld;
+    const { fault, membership, applied, commit } = this.info();
+    const own = membership === undefined ? undefined : new Map(membersOf(membership)).get(this.#replicaId);
+    // While the log is replayed, the membership may have an address from which this master has moved.
+    if (fault === "" && (own === undefined || own === this.#address || applied < commit)) return undefined;
+    const who = `master ${this.#replicaId}`;
+    if (fault === "") {
+      const what = `${who} is at ${own}, its directory is used by one at ${this.#address}`;
+      return new OpError("DL_ERR_HOST_MISMATCH", what);
+    }
+    const word = /DL_ERR_[A-Z_]+/.exec(fault)?.[0] ?? FAULT_CODES.get(fault) ?? "";
+    return new OpError(isErrorCode(word) ? word : "DL_ERR_REPLICA_FENCED", `${who}: ${fault}`);
+  }
+
+  /** Lets another master lead, with a leadership transfer if possible. */
+  async stepDown(): Promise<void> {
+    await this.#host.drain({ timeoutMs: HANDOVER_TIMEOUT_MS });
+  }
+
+  close(): Promise<void> {
+    return this.#host.close();
+  }
+}
+
+/** Refuses the directory of a NodeHost, because the master would run the shards in it. */
+function replicasHere(host: NodeHost, directory: string): ReplicaId[] {
+  const { logInfo } = host.getNodeHostInfo();
+  if (logInfo.some((log) => log.shardId !== MASTER_SHARD)) {
+    throw new OpError("DL_ERR_HOST_MISMATCH", `${directory} is the directory of a NodeHost, this is a master`);
+  }
+  return logInfo.map((log) => log.replicaId);
+}

@@ -1,0 +1,47 @@
+/**
+ * Checks that an operator's order may change a shard now. Orders use the same facts as repairs and balancing, and wait
+ * for neither: if the masters are busy with the shard, the order is refused with the reason.
+ */
+import { OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { PlanContext } from "../context.js";
+import { type ShardFacts, shardFacts } from "../shard-facts.js";
+import { waitsText, waitText } from "../wait-text.js";
+
+/** A shard with a leader at its confirmed membership. */
+export interface LedShard extends ShardFacts {
+  readonly leader: NonNullable<ShardFacts["leader"]>;
+}
+
+/**
+ * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN, DL_ERR_SHARD_NOT_READY, or DL_ERR_REJECTED
+ * if the masters are paused or the shard is held.
+ */
+export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
+  const { db, detector } = ctx.view;
+  const shard = db.shards.get(shardId);
+  if (shard === undefined || shard.tombstone) {
+    throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, or deleted`);
+  }
+  if (!ctx.mayPlan) {
+    const code = detector.mode === "warming" ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
+    throw new OpError(code, `the masters are making no changes at the moment: ${waitsText(ctx.restraints)}`);
+  }
+  const held = ctx.holdOf(shard);
+  if (held !== undefined)
+    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} is ${waitText(held)}; drumline shard release ends that`);
+  const operation = db.operations.get(shard.operationId);
+  if (operation !== undefined) {
+    const what = `operation ${operation.operationId} (${operation.kind}) of shard ${shardId} is open`;
+    throw new OpError(
+      "DL_ERR_OPERATION_OPEN",
+      `${what}; drumline op wait ${operation.operationId} waits for it to finish`,
+    );
+  }
+  const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
+  if (facts !== undefined && facts.inconsistent !== "") throw new OpError("DL_ERR_REJECTED", facts.inconsistent);
+  if (facts?.leader === undefined) {
+    throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no leader at its confirmed membership`);
+  }
+  return { ...facts, leader: facts.leader };
+}

@@ -1,0 +1,118 @@
+/**
+ * Transfers leaderships to the hosts that operators name. Balancing leaves the leader of such a shard alone for
+ * `coolMs`.
+ *
+ * Invariant: a member gets the leadership only if the planner would not take it away again: its host is in use and not
+ * slow, and fits the shard's rule for leaders.
+ */
+import { OpError } from "../../../shared/errors.js";
+import { troubleText } from "../../../shared/types/control.js";
+import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import { PlanContext } from "../context.js";
+import { buildRetriedRequest } from "../housekeeping.js";
+import { filterText, fits } from "../placement/placement-rules.js";
+import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
+import type { NotDone, PlannedAction, PlanView } from "../types.js";
+import { leadObstacleText } from "../wait-text.js";
+import type { LeadObstacle } from "../waits.js";
+import { changeable, type LedShard } from "./changeable.js";
+
+export interface AcceptedLeader {
+  /** The member on the named host. */
+  readonly replicaId: ReplicaId;
+  /** True if the member is the leader already. */
+  readonly leads: boolean;
+  readonly lines: readonly string[];
+}
+
+/** Throws the errors of `changeable`, and DL_ERR_UNSAFE if the replica on this host must not lead. */
+export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeader {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const facts = changeable(ctx, shardId);
+  const target = facts.voters.find((m) => m.hostId === hostId);
+  if (target === undefined) {
+    const list = facts.voters.map((m) => m.hostId).join(", ");
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `shard ${shardId} has no voter on ${hostId}, its voters are on ${list}`,
+    );
+  }
+  const { replicaId } = target;
+  const { info, hostId: from } = facts.leader;
+  if (info.replicaId === replicaId)
+    return { replicaId, leads: true, lines: [`replica ${replicaId} on ${hostId} leads`] };
+  const why = whyNotLead(ctx, facts, target);
+  if (why !== undefined)
+    throw new OpError(
+      "DL_ERR_UNSAFE",
+      `replica ${replicaId} on ${hostId} cannot become the leader: ${leadObstacleText(why)}`,
+    );
+  const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
+  return { replicaId, leads: false, lines: [line] };
+}
+
+/** The reason why the member may not lead; undefined if it may. */
+export function whyNotLead(
+  ctx: PlanContext,
+  { shard, voters }: LedShard,
+  target: MemberFacts,
+): LeadObstacle | undefined {
+  const { hostId } = target;
+  if (!target.live) return { kind: "notLive", condition: target.condition, match: target.match };
+  if (target.trouble !== undefined) return { kind: "trouble", evidence: troubleText(target.trouble) };
+  const shedding = ctx.evacuationReason(hostId);
+  if (shedding !== undefined) return { kind: "host", state: shedding };
+  const state = ctx.host(hostId)?.state ?? "Unknown";
+  if (state !== "Up" && state !== "Restarted") return { kind: "host", state };
+  if (ctx.isDiskFull(hostId)) return { kind: "diskFull" };
+  const slow = ctx.slow.hosts.get(hostId);
+  if (slow !== undefined) return { kind: "slow", evidence: slow };
+  const rule = ctx.rules(shard.spec).leader;
+  const isPreferred = ({ hostId: at }: MemberFacts): boolean => {
+    const host = ctx.view.db.hosts.get(at);
+    return rule === undefined || (host !== undefined && fits(host, rule));
+  };
+  if (
+    rule === undefined ||
+    isPreferred(target) ||
+    !voters.some((m) => m.live && m.trouble === undefined && isPreferred(m))
+  )
+    return undefined;
+  return { kind: "rule", filters: filterText(rule) };
+}
+
+interface Ordered {
+  readonly actions: readonly PlannedAction[];
+  readonly notDone: readonly NotDone[];
+}
+
+/** Requests the transfers of all open orders. */
+export function transferRequestedLeaders(ctx: PlanContext): Ordered {
+  const actions: PlannedAction[] = [];
+  const notDone: NotDone[] = [];
+  for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.requestedLeaders ?? []) : []) {
+    const facts = ledShard(ctx, shardId);
+    const target = facts?.voters.find((m) => m.replicaId === replicaId);
+    if (facts === undefined || target === undefined) continue;
+    ctx.noteLeaderChosen(shardId, replicaId);
+    const { hostId, info } = facts.leader;
+    if (info.replicaId === replicaId) continue;
+    const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
+    const why = whyNotLead(ctx, facts, target);
+    if (why !== undefined)
+      notDone.push({ shardId, waits: [{ kind: "leaderRequest", replicaId, hostId: target.hostId, obstacle: why }] });
+    if (why !== undefined || !ctx.takeTransfer(hostId, target.hostId)) continue;
+    const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
+    const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId });
+    if (action !== undefined) actions.push(action);
+  }
+  return { actions, notDone };
+}
+
+/** Undefined if the shard is deleted, held, or without a leader. */
+export function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
+  const shard = ctx.view.db.shards.get(shardId);
+  if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== undefined) return undefined;
+  const facts: ShardFacts = shardFacts(ctx, shard, shard.confirmed);
+  return facts.leader === undefined ? undefined : { ...facts, leader: facts.leader };
+}

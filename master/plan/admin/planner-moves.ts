@@ -1,0 +1,140 @@
+/**
+ * Moves shards with the rule `balance=planner` towards the placements of the operator's planner module, one replica or
+ * leadership at a time. The status of a shard says why a step is not taken.
+ *
+ * Invariants: a step passes the checks of an operator's order, and the limits of balancing. Only healthy shards move,
+ * and the numbers of members never change. A replica or leadership does not return to a host within `coolMs`, so a
+ * module that changes its mind all the time causes a limited number of copies and elections.
+ */
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { ShardPlacement } from "../../../shared/types/placement.js";
+import type { HostRecord } from "../../db/index.js";
+import { startMove } from "../balance/moves.js";
+import type { PlanContext } from "../context.js";
+import { buildRetriedRequest } from "../housekeeping.js";
+import { hasPlanner } from "../placement/placement-rules.js";
+import type { MemberFacts } from "../shard-facts.js";
+import type { PlannedAction, ShardStatus } from "../types.js";
+import { type LeadObstacle, type ModuleStep, type MoveObstacle, NO_WAITS, type Wait } from "../waits.js";
+import type { LedShard } from "./changeable.js";
+import { ledShard, whyNotLead } from "./leader-move.js";
+import { whyForbidden } from "./replica-move.js";
+
+/** An action, or the reason why it is not taken; undefined = there is nothing to do. */
+type Step = PlannedAction | { readonly blocked: ModuleStep } | undefined;
+
+/** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
+export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardStatus>): Sliced<PlannedAction[]> {
+  const actions: PlannedAction[] = [];
+  if (!ctx.mayPlan) return actions;
+  for (const wanted of ctx.view.planner?.placements ?? []) {
+    yield;
+    const { shardId } = wanted;
+    const status = statuses.get(shardId);
+    if (status !== undefined && status.health !== "healthy") continue;
+    const facts = ledShard(ctx, shardId);
+    if (facts === undefined || facts.shard.operationId !== 0 || !hasPlanner(facts.shard.spec)) continue;
+    const waits: Wait[] = [];
+    for (const step of stepsOf(ctx, facts, wanted)) {
+      if (step === undefined) continue;
+      if ("blocked" in step) {
+        waits.push({ kind: "moduleStep", step: step.blocked });
+        continue;
+      }
+      actions.push(step);
+      break;
+    }
+    if (waits.length === 0) continue;
+    const doing = status?.doing ?? "";
+    statuses.set(shardId, {
+      ...status,
+      shardId,
+      health: "healthy",
+      unavailable: false,
+      margin: facts.margin,
+      doing,
+      waits: [...(status?.waits ?? NO_WAITS), ...waits],
+    });
+  }
+  return actions;
+}
+
+/** Lazy, because a step that is taken counts against the limits. */
+function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
+  const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
+  yield move(ctx, facts, { name: "voters", members: facts.voters, hostIds: wanted.voters, why });
+  yield move(ctx, facts, { name: "witnesses", members: facts.witnesses, hostIds: wanted.witnesses, why });
+  yield move(ctx, facts, { name: "non-voters", members: facts.nonVotings, hostIds: wanted.nonVoters, why });
+  if (wanted.leader !== undefined) yield lead(ctx, facts, wanted.leader, why);
+}
+
+/** The members of one role, and the hosts on which they are wanted. */
+interface Group {
+  readonly name: string;
+  readonly members: readonly MemberFacts[];
+  readonly hostIds: readonly HostId[] | undefined;
+  readonly why: string;
+}
+
+function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }: Group): Step {
+  if (hostIds === undefined) return undefined;
+  if (hostIds.length !== members.length)
+    return { blocked: { kind: "count", role: name, wanted: hostIds.length, members: members.length } };
+  const { shardId } = facts.shard;
+  const leaving = members.filter((m) => !hostIds.includes(m.hostId));
+  const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
+  let refusal: Step;
+  // Tries every pair, because a strict rule may allow a host only in exchange for the member of the same zone.
+  for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
+    for (const oldMember of leaving) {
+      const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyForbidden(ctx, facts, oldMember, host);
+      if (obstacle !== undefined) {
+        refusal ??= { blocked: { kind: "move", hostId: host.hostId, obstacle } };
+        continue;
+      }
+      ctx.memory.startCooldown(["replicaLeft", shardId, oldMember.hostId]);
+      return startMove(ctx, facts, { oldMember, host, why: `move to ${host.hostId} requested: ${why}` });
+    }
+  }
+  return refusal;
+}
+
+/** The reason why the move must wait; undefined if it need not. */
+function whyLater(
+  ctx: PlanContext,
+  { shard }: LedShard,
+  oldMember: MemberFacts,
+  { hostId }: HostRecord,
+): MoveObstacle | undefined {
+  const { shardId, failure } = shard;
+  const { retryMaxMs } = ctx.view.config;
+  if (failure !== undefined && !ctx.memory.shard(shardId).hasLasted("moduleRetryDelay", retryMaxMs, failure.count)) {
+    return { kind: "failed", reason: failure.reason };
+  }
+  if (ctx.repairsOpen > 0) return { kind: "repairs" };
+  if (ctx.memory.isCooling(["replicaLeft", shardId, hostId])) return { kind: "justLeft" };
+  if (ctx.capacity.isLow(hostId, shardId)) return { kind: "lowRoom" };
+  return ctx.mayMove(oldMember.hostId, hostId) ? undefined : { kind: "moveLimit" };
+}
+
+function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): Step {
+  const { shard, leader } = facts;
+  if (leader.hostId === hostId) return undefined;
+  const blocked = (obstacle: LeadObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
+  const target = facts.voters.find((m) => m.hostId === hostId);
+  if (target === undefined) return blocked({ kind: "noVoter" });
+  if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return blocked({ kind: "chosenLately" });
+  if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked({ kind: "justLeft" });
+  const against = whyNotLead(ctx, facts, target);
+  if (against !== undefined) return blocked(against);
+  if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked({ kind: "transferLimit" });
+  ctx.memory.startCooldown(["leaderLeft", shard.shardId, leader.hostId]);
+  const { replicaId } = target;
+  const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
+  const key = "planner";
+  return buildRetriedRequest(
+    { ctx, shard, hostId: leader.hostId, replicaId, text, key },
+    { kind: "transferLeader", replicaId },
+  );
+}

@@ -1,0 +1,176 @@
+/**
+ * Checks and builds the move of one replica to a host that an operator names. The operation is the one that balancing
+ * uses: each step is guarded, a new leading master continues it, and afterwards balancing leaves the shard alone for a
+ * while and never brings it back to the old host.
+ *
+ * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
+ */
+import { OpError } from "../../../shared/errors.js";
+import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import { membersOf } from "../../../shared/types/membership.js";
+import { type Command, type HostRecord, targetOf } from "../../db/index.js";
+import { PlanContext } from "../context.js";
+import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
+import { compareRanks, spreadCost, whyNot } from "../placement/placement.js";
+import { guardStep } from "../repair/quorum-guard.js";
+import { stepsFor } from "../repair/repair.js";
+import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import type { PlanView } from "../types.js";
+import { moveObstacleText } from "../wait-text.js";
+import type { MoveObstacle } from "../waits.js";
+import { changeable } from "./changeable.js";
+
+export interface MoveRequest {
+  readonly shardId: ShardId;
+  readonly from: HostId;
+  readonly to: HostId;
+  /** Reason and author, for the history. */
+  readonly why: string;
+}
+
+export interface AcceptedMove {
+  readonly replicaId: ReplicaId;
+  /** The open operation that already does the move; 0 = none. */
+  readonly operationId: number;
+  /** Opens the operation. Undefined for a repeated order: the move is already in progress or done. */
+  readonly command: Command | undefined;
+  /** Description of what will happen. */
+  readonly lines: readonly string[];
+  /** Why the new host is worse, so that balancing reverts the move after a while. Empty = it is not worse. */
+  readonly against: string;
+}
+
+/**
+ * Throws the errors of `changeable`, DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and
+ * DL_ERR_UNSAFE if the quorum, the placement rules or the new host forbid the move.
+ */
+export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
+  const { shardId, from, to, why } = order;
+  const repeated = repeatedMove(view, order);
+  if (repeated !== undefined) return repeated;
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  const facts = changeable(ctx, shardId);
+  const host = view.db.hosts.get(to);
+  if (host === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", to);
+  const oldMember = facts.members.find((m) => m.hostId === from);
+  if (oldMember === undefined) {
+    const list = facts.members.map((m) => m.hostId).join(", ");
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `shard ${shardId} has no replica on ${from}, its members are on ${list}`,
+    );
+  }
+  const forbidden = whyForbidden(ctx, facts, oldMember, host);
+  if (forbidden !== undefined)
+    throw new OpError(
+      "DL_ERR_UNSAFE",
+      `replica ${oldMember.replicaId} stays on ${from}: ${moveObstacleText(forbidden)}`,
+    );
+  const { replicaId } = oldMember;
+  const lines = [`replica ${replicaId} of shard ${shardId} moves from ${from} to ${to}: a copy joins, then it leaves`];
+  if (facts.leader.info.replicaId === replicaId)
+    lines.push("it is the leader, and transfers leadership before it is removed");
+  if (oldMember.role !== "witness") lines.push(...ctx.capacity.warnings(to, shardId));
+  const command = openMove(facts, { oldMember, host, why: `move to ${to} requested: ${why}`, atMs: view.wallClockMs });
+  return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, oldMember, host) };
+}
+
+/** Makes orders idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
+function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveRequest): AcceptedMove | undefined {
+  const shard = db.shards.get(shardId);
+  const operation = db.operations.get(shard?.operationId ?? 0);
+  const nothing = { command: undefined, against: "" };
+  const leaves = operation === undefined ? undefined : targetOf(operation, "remove");
+  if (operation !== undefined && leaves?.hostId === from && targetOf(operation, "join")?.hostId === to) {
+    const { operationId } = operation;
+    return {
+      ...nothing,
+      replicaId: leaves.replicaId,
+      operationId,
+      lines: [`operation ${operationId} is already doing this`],
+    };
+  }
+  const members = shard?.confirmed === undefined || shard.tombstone ? [] : [...membersOf(shard.confirmed)];
+  const [replicaId = 0] = members.find(([, hostId]) => hostId === to) ?? [];
+  if (replicaId === 0 || members.some(([, hostId]) => hostId === from)) return undefined;
+  return {
+    ...nothing,
+    replicaId,
+    operationId: 0,
+    lines: [`replica ${replicaId} of shard ${shardId} is on ${to} already`],
+  };
+}
+
+/** The reason why the move is forbidden; undefined if it is allowed. */
+export function whyForbidden(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  oldMember: MemberFacts,
+  host: HostRecord,
+): MoveObstacle | undefined {
+  const { shard, voters } = facts;
+  const { spec, shardId, dataSets } = shard;
+  const { role, replicaId } = oldMember;
+  const unsafe = guardStep(facts, { kind: role === "witness" ? "addWitness" : "addNonVoting" });
+  if (unsafe !== undefined) return { kind: "unsafe", guard: unsafe };
+  if (role === "witness" && !dataSets.has(replicaId)) return { kind: "manualWitness" };
+  const lost = voters.find((m) => m.lost && m !== oldMember);
+  if (lost !== undefined) return { kind: "lostVoter", replicaId: lost.replicaId, hostId: lost.hostId };
+  if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
+  const taken = hostsHolding(ctx, facts);
+  if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
+  const staying = stayingHosts(facts, oldMember);
+  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "order" as const };
+  const unfit = whyNot(ctx, host, request);
+  if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
+  return role === "nonVoting" && !isWantedThere(ctx, facts, oldMember, host)
+    ? { kind: "noSlot", hostId: host.hostId }
+    : undefined;
+}
+
+/** True if the non-voting member fills a slot of the rules on the new host, and leaves none empty. */
+function isWantedThere(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  { replicaId }: MemberFacts,
+  { hostId }: HostRecord,
+): boolean {
+  const { membership, shard, nonVoterSlots } = facts;
+  const nonVotings = new Map([...membership.nonVotings, [replicaId, hostId]]);
+  return matchNonVoterSlots(ctx, shard, { ...membership, nonVotings }).missing.length <= nonVoterSlots.missing.length;
+}
+
+/** Empty = the shard is spread over machines, zones and labels as well as before. */
+function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, { hostId }: HostRecord): string {
+  const { spec } = facts.shard;
+  const { balance } = ctx.rules(spec);
+  if (balance === "off") return "";
+  if (balance === "planner") return "the shard has the rule balance=planner, so the planner module may move it back";
+  const about = { spec, role: oldMember.role, staying: stayingHosts(facts, oldMember) };
+  if (compareRanks(spreadCost(ctx, about, hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0) return "";
+  return `on ${hostId} it shares a label, machine, zone or region with more members than on ${oldMember.hostId}`;
+}
+
+interface Move {
+  readonly oldMember: MemberFacts;
+  readonly host: HostRecord;
+  readonly why: string;
+  readonly atMs: number;
+}
+
+export function openMove(
+  { shard, membership, nonVotings }: ShardFacts,
+  { oldMember, host, why, atMs }: Move,
+): Extract<Command, { readonly kind: "openOperation" }> {
+  const { shardId, dataSets } = shard;
+  const { replicaId, hostId, role } = oldMember;
+  // A non-voting member on that host has the data already.
+  const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
+  const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
+  const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
+  const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
+  const operation = role === "witness" ? "addWitness" : "move";
+  const reason = `replica ${replicaId} on ${hostId}: ${why}`;
+  const { lineage, configChangeIndex: cci } = membership;
+  return { kind: "openOperation", operation, shardId, reason, steps, lineage, cci, atMs };
+}

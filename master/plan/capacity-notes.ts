@@ -1,0 +1,127 @@
+/** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
+
+import type { Sliced } from "../../shared/scheduling/sliced.js";
+import { bytesText } from "../../shared/text/size-text.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { HostRecord } from "../db/index.js";
+import type { ReportView } from "../detect/index.js";
+import { backupGrowth } from "./backup-growth.js";
+import { PlanContext } from "./context.js";
+import { isLackOfCapacity, whyNot } from "./placement/placement.js";
+import { capacityWarning, DISK, HEAP, type Resource, type ResourceName } from "./placement/resources.js";
+import type { Plan, PlanView } from "./types.js";
+import { reliefText } from "./wait-text.js";
+
+const NAMED_MAX = 5;
+/** The loss of this many machines is tried: of those with the most data. */
+const TRIED_MAX = 8;
+const TEXTS = {
+  disk: { one: "on its disk", many: "on their disks", remedy: "add a host, or enlarge the disks" },
+  heap: { one: "in its heap", many: "in their heaps", remedy: "add a host, or raise --max-old-space-size" },
+};
+
+export interface ResourceNotes {
+  readonly lines: string[];
+  /** Number of hosts with a warning. */
+  readonly nearlyFull: number;
+  /** A repair has no room, or that after the loss of one machine would have none. */
+  readonly isShort: boolean;
+}
+
+export type CapacityNotes = Readonly<Record<ResourceName, ResourceNotes>>;
+
+export function* capacityNotes(view: PlanView, plan: Plan): Sliced<CapacityNotes> {
+  const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
+  return { disk: yield* notesOf(ctx, plan, DISK), heap: yield* notesOf(ctx, plan, HEAP) };
+}
+
+/** For the answer to an order that puts new shards on these hosts. */
+export function hostWarnings(reports: ReportView, hostIds: Iterable<HostId>): string[] {
+  const lines = [...hostIds].flatMap((hostId) =>
+    [DISK, HEAP].flatMap(({ name }) => warningLine(reports, hostId, name).map((line) => `warning: ${line}`)),
+  );
+  return lines.slice(0, NAMED_MAX);
+}
+
+function warningLine(reports: ReportView, hostId: HostId, name: ResourceName): string[] {
+  const warning = capacityWarning(name, reports.of(hostId)?.load);
+  return warning === "" ? [] : [`host ${hostId}: ${warning}`];
+}
+
+function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<ResourceNotes> {
+  const { name } = resource;
+  const free = new Map(ctx.current.all().map(({ hostId }) => [hostId, ctx.capacity.freeBytes(hostId, resource)]));
+  const hosts = ctx.hosts.filter(({ hostId }) => free.has(hostId));
+  hosts.sort((a, b) => (free.get(b.hostId) ?? 0) - (free.get(a.hostId) ?? 0) || 0);
+  const warned = hosts.toReversed().flatMap(({ hostId }) => {
+    const why = plan.unrelieved?.get(hostId);
+    return warningLine(ctx.view.reports, hostId, name).map((line) =>
+      why ? `${line}; its replicas stay: ${reliefText(why)}` : line,
+    );
+  });
+  const lines = warned.slice(0, NAMED_MAX);
+  if (warned.length > NAMED_MAX) lines.push(`and ${warned.length - NAMED_MAX} more; see drumline host list`);
+  const shortage = yield* shortageOf(ctx, plan, resource, hosts);
+  if (shortage !== undefined) lines.push(`${shortage}: ${TEXTS[name].remedy}`);
+  if (resource === DISK) lines.push(...(yield* backupLines(ctx.view, free)));
+  return { lines, nearlyFull: warned.length, isShort: shortage !== undefined };
+}
+
+function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Sliced<string[]> {
+  const lines = [...(yield* backupGrowth(view))].flatMap(([hostId, bytes]) => {
+    const freeBytes = Math.max(0, free.get(hostId) ?? Number.POSITIVE_INFINITY);
+    if (bytes <= freeBytes) return [];
+    const what = `during a backup, its files may grow by ${bytesText(Math.round(bytes))}, but ${bytesText(freeBytes)} are free`;
+    return `host ${hostId}: ${what}: enlarge the disk, or make backups at a time with fewer writes`;
+  });
+  return lines.slice(0, NAMED_MAX);
+}
+
+/** `hosts`: the emptiest first. */
+function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: readonly HostRecord[]) {
+  const { one, many } = TEXTS[resource.name];
+  const waiting = plan.shards.filter(({ lacks }) => lacks?.includes(resource.name)).length;
+  const shards = waiting === 1 ? "1 shard lacks" : `${waiting} shards lack`;
+  if (waiting > 0) return `no host has free space ${one} for the replicas that ${shards}`;
+  for (const lost of fullestMachines(ctx, resource, hosts)) {
+    yield;
+    if (canTakeOver(ctx, resource, lost, hosts)) continue;
+    return `if the machine of host ${lost[0]} is lost, the others have no free space ${many} for its replicas`;
+  }
+  return undefined;
+}
+
+/** The hosts of each machine. A host without the label `machine` is a machine of its own. */
+function fullestMachines({ view }: PlanContext, resource: Resource, hosts: readonly HostRecord[]): HostId[][] {
+  const machines = new Map<string, { readonly hostIds: HostId[]; bytes: number }>();
+  for (const { hostId, labels } of hosts) {
+    const name = labels["machine"] || hostId;
+    const machine = machines.get(name) ?? { hostIds: [], bytes: 0 };
+    const load = view.reports.of(hostId)?.load;
+    machine.hostIds.push(hostId);
+    machine.bytes += (load && resource.gaugeOf(load)?.dataBytes) ?? 0;
+    machines.set(name, machine);
+  }
+  const fullest = [...machines.values()].filter(({ bytes }) => bytes > 0).sort((a, b) => b.bytes - a.bytes);
+  return fullest.slice(0, TRIED_MAX).map(({ hostIds }) => hostIds);
+}
+
+/** False if the lack of this resource keeps a replica of the lost hosts from finding a place. */
+function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId[], hosts: readonly HostRecord[]) {
+  const { db, reports } = ctx.view;
+  const others = hosts.filter(({ hostId }) => !lost.includes(hostId));
+  ctx.capacity.forgetAssumed();
+  for (const { shardId, replicaId, role } of lost.flatMap((hostId) => [...reports.replicasOn(hostId)])) {
+    const shard = db.shards.get(shardId);
+    // The data of a replica that has moved away stays for a while.
+    if (shard?.confirmed?.removed.has(replicaId) === true) continue;
+    if (shard === undefined || role === "witness" || reports.lastLeaderOf(shardId)?.info.load === undefined) continue;
+    const taken = new Set(reports.replicasOf(shardId).map(({ hostId }) => hostId));
+    const staying = [...taken].filter((hostId) => !lost.includes(hostId));
+    const request = { role, shardId, spec: shard.spec, taken, staying, avoid: "", limited: false };
+    const to = others.find((host) => whyNot(ctx, host, request) === undefined);
+    if (to !== undefined) ctx.capacity.assume(to.hostId, shardId);
+    else if (others.some((host) => isLackOfCapacity(whyNot(ctx, host, request), name))) return false;
+  }
+  return true;
+}

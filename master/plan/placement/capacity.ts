@@ -1,0 +1,157 @@
+/**
+ * The one rule for room. Repairs, drains, balancing, relief, splits, orders and `status` all ask here whether a host can
+ * hold a replica. Copies that are planned or under way count, even if a report has a part of them already.
+ *
+ * A host that does not report a resource has room. So has every host for the repair of a shard of unknown size: the host
+ * itself gives up a copy that does not fit.
+ */
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { LeaderClaim, ReportView } from "../../detect/index.js";
+import {
+  DISK,
+  type Gauge,
+  type Mark,
+  type Need,
+  RESOURCES,
+  type Resource,
+  type ResourceName,
+  UNKNOWN_NEED,
+} from "./resources.js";
+
+/** A disk with less free space gets new replicas only as a last resort. */
+const LOW_BYTES = 256 * 1024 * 1024;
+
+export interface Lack {
+  readonly resource: Resource;
+  /** The replica would fit without the copies that are under way, so the answer may change when they end. */
+  readonly isTemporary: boolean;
+}
+
+/** One resource of one host. */
+interface Account {
+  readonly resource: Resource;
+  readonly gauge: Gauge;
+  /** Sums of the copies that are planned or under way. */
+  restBytes: number;
+  peakBytes: number;
+  /** The copies that a forecast takes as done. */
+  assumedBytes: number;
+}
+
+export class HostCapacity {
+  readonly #reports: ReportView;
+  readonly #accounts = new Map<HostId, readonly Account[]>();
+  /** A placement asks about one shard for many hosts. */
+  #leader: { readonly shardId: ShardId; readonly claim: LeaderClaim | undefined } | undefined;
+
+  constructor(reports: ReportView) {
+    this.#reports = reports;
+  }
+
+  /** The resource in which a replica of the shard would pass the mark on this host; undefined = it fits. */
+  lackOf(hostId: HostId, shardId: ShardId, mark: Mark): Lack | undefined {
+    let lack: Lack | undefined;
+    for (const account of this.#accountsOf(hostId)) {
+      const { resource } = account;
+      const need = this.#needOf(resource, hostId, shardId);
+      if (need === undefined || (need.peakBytes === 0 && (mark === "repair" || mark === "order"))) continue;
+      if (!fits(account, mark, need, UNKNOWN_NEED)) return { resource, isTemporary: false };
+      if (!fits(account, mark, need, account)) lack = { resource, isTemporary: true };
+    }
+    return lack;
+  }
+
+  /** For the answer to an operator's order: a line if the masters would not make this copy by themselves. */
+  warnings(hostId: HostId, shardId: ShardId): string[] {
+    const name = this.lackOf(hostId, shardId, "repair")?.resource.name;
+    return name === undefined ? [] : [`warning: ${tooSmallText(name, hostId, shardId)}`];
+  }
+
+  /** True if the host should get the replica only when no other host can take it. */
+  isLow(hostId: HostId, shardId: ShardId): boolean {
+    return this.freeBytes(hostId, DISK) < LOW_BYTES || this.lackOf(hostId, shardId, "relief") !== undefined;
+  }
+
+  /** Counts a copy that is planned or under way. */
+  countSnapshotTransfer(hostId: HostId, shardId: ShardId): void {
+    for (const account of this.#accountsOf(hostId)) {
+      const { restBytes, peakBytes } = this.#needOf(account.resource, hostId, shardId) ?? UNKNOWN_NEED;
+      account.restBytes += restBytes;
+      account.peakBytes += peakBytes;
+    }
+  }
+
+  /** For forecasts, whose copies are made one after the other: counts a copy as done. */
+  assume(hostId: HostId, shardId: ShardId): void {
+    for (const account of this.#accountsOf(hostId)) {
+      account.assumedBytes += this.#needOf(account.resource, hostId, shardId)?.restBytes ?? 0;
+    }
+  }
+
+  forgetAssumed(): void {
+    for (const accounts of this.#accounts.values()) for (const account of accounts) account.assumedBytes = 0;
+  }
+
+  /** The peak use of the resource by the copies to the host. */
+  comingBytes(hostId: HostId, resource: Resource): number {
+    return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
+  }
+
+  /** The room below the limit after those copies; infinite if it is unknown. */
+  freeBytes(hostId: HostId, resource: Resource): number {
+    const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
+    return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
+  }
+
+  /** True if the host is above the mark after it has freed `freedBytes`. One that refuses writes must free something. */
+  isAbove(hostId: HostId, resource: Resource, mark: Mark, freedBytes = 0): boolean {
+    const gauge = this.#accountOf(hostId, resource)?.gauge;
+    if (gauge === undefined) return false;
+    return (
+      gauge.usedBytes - freedBytes > resource.bytesAt(mark, gauge, -freedBytes) ||
+      (gauge.isDiskFull && freedBytes === 0)
+    );
+  }
+
+  /** The room that the host gains when its replica of the shard leaves. */
+  freedBytes(hostId: HostId, resource: Resource, shardId: ShardId): number {
+    const { overheadBytes = 0 } = this.#accountOf(hostId, resource)?.gauge ?? {};
+    return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);
+  }
+
+  #needOf(resource: Resource, to: HostId, shardId: ShardId): Need | undefined {
+    const reports = this.#reports;
+    if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: reports.lastLeaderOf(shardId) };
+    const { claim } = this.#leader;
+    if (claim === undefined) return UNKNOWN_NEED;
+    return resource.needOf(claim.info, reports.of(claim.hostId)?.version ?? "", reports.of(to)?.version ?? "");
+  }
+
+  #accountOf(hostId: HostId, resource: Resource): Account | undefined {
+    return this.#accountsOf(hostId).find((account) => account.resource === resource);
+  }
+
+  #accountsOf(hostId: HostId): readonly Account[] {
+    const known = this.#accounts.get(hostId);
+    if (known !== undefined) return known;
+    const accounts: Account[] = [];
+    const load = this.#reports.of(hostId)?.load;
+    for (const resource of RESOURCES) {
+      const gauge = load && resource.gaugeOf(load);
+      if (gauge !== undefined) accounts.push({ resource, gauge, restBytes: 0, peakBytes: 0, assumedBytes: 0 });
+    }
+    this.#accounts.set(hostId, accounts);
+    return accounts;
+  }
+}
+
+export function tooSmallText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
+  return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
+}
+
+function fits({ resource, gauge, assumedBytes }: Account, mark: Mark, need: Need, others: Need): boolean {
+  const isWithin = (at: Mark, bytes: number): boolean =>
+    gauge.usedBytes + assumedBytes + bytes <= resource.bytesAt(at, gauge, assumedBytes + bytes);
+  if (!isWithin(mark, others.restBytes + need.restBytes)) return false;
+  return mark === "order" || (!gauge.isDiskFull && isWithin("repair", others.peakBytes + need.peakBytes));
+}

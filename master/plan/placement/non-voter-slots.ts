@@ -1,0 +1,100 @@
+/**
+ * Determines which non-voting members a shard should have, and compares them with the existing ones. A slot is a place
+ * in a group, a host to cover, or a place without a rule. Each slot takes at most one member, and as many slots as
+ * possible are filled.
+ */
+
+import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
+import type { HostRecord, ShardRecord } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { isTooOld } from "../host-levels.js";
+import { filterText, fits, type HostFilter } from "./placement-rules.js";
+
+export interface NonVoterSlot {
+  /** Name of the group in messages. */
+  readonly name: string;
+  readonly filters: readonly HostFilter[];
+  /** The only host that can fill the slot; undefined = any host that matches the filters. */
+  readonly hostId: HostId | undefined;
+}
+
+export interface NonVoterSlots {
+  readonly wanted: number;
+  readonly missing: readonly NonVoterSlot[];
+  /** Members that fill no slot. */
+  readonly surplus: readonly ReplicaId[];
+}
+
+export function matchNonVoterSlots(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterSlots {
+  const slots = slotsOf(ctx, shard, m);
+  const members = [...m.nonVotings].sort((a, b) => a[0] - b[0]);
+  const filledBy = match(slots, members, (slot, hostId) => suits(ctx, slot, hostId));
+  const used = new Set(filledBy);
+  const missing = slots.filter((_, i) => filledBy[i] === undefined);
+  const surplus = members.map(([id]) => id).filter((id) => !used.has(id));
+  return { wanted: slots.length, missing, surplus };
+}
+
+function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterSlot[] {
+  const { spec } = shard;
+  const { groups, cover } = ctx.rules(spec);
+  const slots: NonVoterSlot[] = [];
+  const add = (count: number, slot: NonVoterSlot): void => {
+    for (let i = 0; i < count; i++) slots.push(slot);
+  };
+  for (const { name, count, filters } of groups) add(count, { name: `group ${name}`, filters, hostId: undefined });
+  if (cover.length > 0) {
+    const voting = new Set([...m.voters.values(), ...m.witnesses.values()]);
+    for (const host of ctx.view.db.hosts.values()) {
+      const rule = cover.find((filters) => fits(host, filters));
+      if (rule === undefined || voting.has(host.hostId) || !isCoverable(ctx, host, spec.app)) continue;
+      add(1, { name: `cover ${filterText(rule)}`, filters: rule, hostId: host.hostId });
+    }
+  }
+  if (groups.length === 0) add(spec.nonVotings, { name: "non-voting", filters: [], hostId: undefined });
+  return slots;
+}
+
+/**
+ * Only hosts in use are covered. A host that joins or returns is covered from then on. A host that this master has not
+ * heard yet keeps its members, because it may only be slow to start.
+ */
+function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
+  const liveness = ctx.host(host.hostId)?.liveness;
+  const lost = liveness === undefined || liveness === "down";
+  const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isTooOld(ctx.view, host.hostId);
+  return isInUse && host.apps.includes(app);
+}
+
+function suits(ctx: PlanContext, slot: NonVoterSlot, hostId: HostId): boolean {
+  if (slot.hostId !== undefined) return slot.hostId === hostId;
+  const host = ctx.view.db.hosts.get(hostId);
+  // A host that is not registered matches only a slot without filters.
+  return host === undefined ? slot.filters.length === 0 : fits(host, slot.filters);
+}
+
+type Member = readonly [ReplicaId, HostId];
+
+/** The member that fills each slot: a maximum matching by augmenting paths. The numbers are small. */
+function match(
+  slots: readonly NonVoterSlot[],
+  members: readonly Member[],
+  suit: (slot: NonVoterSlot, hostId: HostId) => boolean,
+): readonly (ReplicaId | undefined)[] {
+  const filledBy: (ReplicaId | undefined)[] = slots.map(() => undefined);
+  const place = ([replicaId, hostId]: Member, tried: Set<number>): boolean => {
+    for (const [i, slot] of slots.entries()) {
+      if (tried.has(i) || !suit(slot, hostId)) continue;
+      tried.add(i);
+      const holder = filledBy[i];
+      const other = holder === undefined ? undefined : members.find(([id]) => id === holder);
+      if (other !== undefined && !place(other, tried)) continue;
+      filledBy[i] = replicaId;
+      return true;
+    }
+    return false;
+  };
+  for (const member of members) place(member, new Set());
+  return filledBy;
+}

@@ -1,0 +1,47 @@
+/**
+ * Finds the shards that need a change of members while the host of their leader gets no requests over NATS. Only a leader
+ * can change the members, so the masters ask it on its API port to hand over (master/loop/api-transfers.ts). A shard that
+ * needs nothing keeps such a leader: silence on NATS alone moves nothing.
+ */
+import type { PlanContext } from "../context.js";
+import type { MemberFacts, ShardFacts } from "../shard-facts.js";
+import type { ApiTransfer } from "../types.js";
+import { stepRequestId } from "./host-requests.js";
+
+/** A leader that reports is taken for deaf at this attempt of a step, if it has not even refused it. */
+const UNANSWERED_ATTEMPT = 3;
+
+export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {
+  const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
+  if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
+  const mayLead = (m: MemberFacts): boolean =>
+    m.hostId !== hostId &&
+    (m.live || (facts.leader === undefined && m.condition === "unconfirmed")) &&
+    m.trouble === undefined &&
+    ctx.host(m.hostId)?.state === "Up" &&
+    ctx.evacuationReason(m.hostId) === undefined;
+  const able = facts.voters.filter(mayLead);
+  // By chance, because a voter may lag unseen while its leader does not report.
+  const next = able[ctx.pick(facts.shard.shardId, Math.max(1, able.length))];
+  return next && { hostId, replicaId: next.replicaId };
+}
+
+function silentLeader(ctx: PlanContext, facts: ShardFacts): string | undefined {
+  const { shard, verdict, members, voters, nonVoterSlots, operation } = facts;
+  const host = ctx.host(verdict.awaitedHostId ?? "");
+  if (host?.apiProbe?.kind !== "answered" || host.ageMs <= ctx.view.config.timing.downMs) return undefined;
+  const isGone = (m: MemberFacts): boolean => m.hostId !== host.hostId && ctx.host(m.hostId)?.liveness === "down";
+  const isWhole =
+    voters.length === shard.spec.voters && nonVoterSlots.missing.length + nonVoterSlots.surplus.length === 0;
+  const needsChange = operation !== undefined || !isWhole || members.some((m) => m.lost || m.leaving || isGone(m));
+  return needsChange ? host.hostId : undefined;
+}
+
+function ignoringLeader(ctx: PlanContext, { operation, leader }: ShardFacts): string | undefined {
+  const step = operation?.steps[operation.step];
+  if (operation === undefined || operation.attempt < UNANSWERED_ATTEMPT || step === undefined) return undefined;
+  if (!["addNonVoting", "addWitness", "promote", "remove"].includes(step.kind)) return undefined;
+  const earlier = { ...operation, attempt: operation.attempt - 1 };
+  const ids = [operation, earlier].flatMap((one) => step.targets.map(({ replicaId }) => stepRequestId(one, replicaId)));
+  return ids.some((id) => ctx.view.refusals.has(id)) ? undefined : leader?.hostId;
+}

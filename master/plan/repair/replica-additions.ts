@@ -1,0 +1,94 @@
+/**
+ * The recent and the open operations that add a replica, and what they say about their targets. They are replicated
+ * state, so a new leading master knows them, too. Made at most once in a pass.
+ */
+import type { CopyProgress } from "../../../shared/types/control.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { type Operation, targetOf } from "../../db/index.js";
+import type { CurrentReports } from "../../detect/index.js";
+import type { PlanView } from "../types.js";
+
+/** An operation that adds a replica. */
+export interface ReplicaAddition {
+  readonly operation: Operation;
+  readonly to: HostId;
+  /** Time since it began, and since it ended; 0 while it is open. */
+  readonly ageMs: number;
+  readonly endedMs: number;
+}
+
+/** A snapshot that is under way. */
+interface Stream extends CopyProgress {
+  readonly shardId: ShardId;
+  readonly from: HostId;
+  readonly to: HostId;
+}
+
+/** The speed of a finished copy, with the time of its other steps. */
+interface Sample {
+  readonly to: HostId;
+  readonly tookMs: number;
+  readonly bytesPerSecond: number;
+}
+
+/** A finished copy shows the speed of its host for this many times `downMs`. Load changes it. */
+const SAMPLE_AGE = 6;
+/** A host is avoided for this many times `downMs` after its first failure as a target. */
+const AVOIDED_FIRST = 4;
+
+export class ReplicaAdditions {
+  readonly streams: Stream[] = [];
+  readonly samples: Sample[] = [];
+  /**
+   * The hosts to which a copy has lately failed, with the note of that operation. A host stays here twice as long after
+   * each further failure.
+   */
+  readonly badTargets = new Map<HostId, string>();
+  /** For each host, the time since a copy to it last succeeded. */
+  readonly lastDoneMs = new Map<HostId, number>();
+  readonly #byShard = new Map<ShardId, ReplicaAddition[]>();
+
+  constructor(view: PlanView, current: CurrentReports) {
+    const { db, config, wallClockMs } = view;
+    const { downMs, failCoolMaxMs } = config.timing;
+    const failures = new Map<HostId, ReplicaAddition & { readonly count: number }>();
+    for (const operation of [...db.history, ...db.operations.values()]) {
+      const { state, shardId, createdAtMs, updatedAtMs } = operation;
+      const to = targetOf(operation, "join")?.hostId;
+      const [ageMs, endedMs] = [wallClockMs - createdAtMs, state === "open" ? 0 : wallClockMs - updatedAtMs];
+      if (to === undefined || endedMs < 0 || endedMs > failCoolMaxMs) continue;
+      const copy = { operation, to, ageMs, endedMs };
+      this.#byShard.set(shardId, [...this.of(shardId), copy]);
+      if (state === "open") this.#noteStream(current, copy);
+      if (state === "done" && endedMs <= SAMPLE_AGE * downMs) this.#noteSample(view, copy);
+      if (state === "done") this.lastDoneMs.set(to, endedMs);
+      if (state !== "failed") continue;
+      const last = failures.get(to);
+      // Copies that ran at the same time failed for one cause.
+      failures.set(to, { count: last === undefined ? 1 : last.count + Number(ageMs <= last.endedMs), ...copy });
+    }
+    for (const [hostId, { count, endedMs, operation }] of failures) {
+      if (endedMs < downMs * AVOIDED_FIRST * 2 ** (count - 1)) this.badTargets.set(hostId, operation.note);
+    }
+  }
+
+  #noteStream(current: CurrentReports, { operation, to }: ReplicaAddition): void {
+    const { shardId } = operation;
+    const leader = current.leaderOf(shardId);
+    const newMember = targetOf(operation, "join")?.replicaId;
+    const copy = leader?.info.progress.find(({ replicaId }) => replicaId === newMember)?.copy;
+    if (leader !== undefined && copy?.sentBytes) this.streams.push({ shardId, from: leader.hostId, to, ...copy });
+  }
+
+  #noteSample({ reports, config }: PlanView, { operation, to, ageMs, endedMs }: ReplicaAddition): void {
+    if (operation.kind === "addWitness") return;
+    const sizeBytes = reports.lastLeaderOf(operation.shardId)?.info.load?.sizeBytes ?? 0;
+    const tookMs = Math.max(config.timing.reportIntervalMs, ageMs - endedMs);
+    this.samples.push({ to, tookMs, bytesPerSecond: (1_000 * sizeBytes) / tookMs });
+  }
+
+  /** Those of the last `failCoolMaxMs`. */
+  of(shardId: ShardId): readonly ReplicaAddition[] {
+    return this.#byShard.get(shardId) ?? [];
+  }
+}

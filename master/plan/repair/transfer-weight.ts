@@ -1,0 +1,31 @@
+/**
+ * How much of the copy limits one operation uses. Repairing a small shard is mostly waiting for reports and commits, so
+ * counting it like a large one would leave the hosts idle.
+ *
+ * Invariant: a weight of 1 stands for at most `LARGE_BYTES` of small shards, so the limits also bound the bytes in flight.
+ */
+import type { ShardId } from "../../../shared/types/ids.js";
+import { DEFAULT_LIMITS, type MasterLimits } from "../../db/index.js";
+import type { PlanView } from "../types.js";
+
+/** From this size on, copying a shard takes longer than the membership changes of its repair. */
+export const LARGE_BYTES = 4 * 1024 * 1024;
+/** This many of the smallest shards count as one operation. It is a power of two, so sums of weights are exact. */
+export const SMALL_SHARDS_PER_SLOT = 32;
+
+/** An operator who has set a copy limit means a number of operations. */
+function hasDefaultCopyLimits({ repairsMax, repairsPerHostMax }: MasterLimits): boolean {
+  return repairsMax === DEFAULT_LIMITS.repairsMax && repairsPerHostMax === DEFAULT_LIMITS.repairsPerHostMax;
+}
+
+/** Returns a fraction for a shard that is known to be small, and 1 otherwise. */
+export function transferWeight({ db, reports }: PlanView, shardId: ShardId): number {
+  const leader = hasDefaultCopyLimits(db.limits) ? reports.lastLeaderOf(shardId)?.info : undefined;
+  if (leader === undefined) return 1;
+  const { sizeBytes = 0, heapBytes = 0, workBytes = 0 } = leader.load ?? {};
+  // Only shards of objects always know their size. For the others, 0 means that it has not been measured yet.
+  if (sizeBytes === 0 && leader.split === undefined) return 1;
+  // The size may be that of an old snapshot, while the heap shows what has been written since.
+  const share = Math.max(1, sizeBytes + workBytes, heapBytes) / LARGE_BYTES;
+  return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_SLOT) / SMALL_SHARDS_PER_SLOT);
+}

@@ -1,0 +1,85 @@
+/**
+ * A host holds a parent and its children at once. This tells when it certainly lacks the disk or the heap for that,
+ * so that even the order of an operator is refused. The masters' own splits also keep the rule for copies in
+ * placement/capacity.ts.
+ */
+
+import { bytesText } from "../../../shared/text/size-text.js";
+import type { ShardLoad } from "../../../shared/types/control.js";
+import { HEAP_SHARES } from "../../../shared/types/heap.js";
+import type { HostId } from "../../../shared/types/ids.js";
+import { type ObjectStorage, storageOf } from "../../../shared/types/storage.js";
+import { openSplits, type SplitRecord } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { DISK, HEAP } from "../placement/resources.js";
+
+/** On disk the children's snapshots are written first, and then their tables. */
+const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
+/** Many small values take twenty times their size of the heap, and long texts no more than their size. */
+const HEAP_FACTOR_MAX = 32;
+/** The objects of this shard may take more of the heap for their size than the host's other objects. */
+const UNEVEN_FACTOR = 2;
+/** A child on disk holds its work twice, until it has written it to its file. */
+const MIRROR_FACTOR = 2;
+/**
+ * The part of the free heap for answers that each split doubles. It is half of the host's budget for stored answers,
+ * above which its shards refuse commands.
+ */
+const COPIED_SHARE = 1 / 8;
+
+/** Continues "the host has …". Undefined if there is room, or if the host does not report it. */
+export function whyNoCapacity(
+  ctx: PlanContext,
+  hostId: HostId,
+  parent: ShardLoad | undefined,
+  storage: ObjectStorage,
+): string | undefined {
+  const load = ctx.view.reports.of(hostId)?.load;
+  if (load === undefined) return undefined;
+  const lack = (what: string, free: number, needed: number): string =>
+    `${bytesText(Math.max(0, free))} of free ${what}, and the new shards may need ${bytesText(needed)}`;
+  if (load.diskFull) return "a full disk";
+  const reported =
+    DISK.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
+  // Two splits must not count on the same room.
+  const freeBytes = reported - (splitOn(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK));
+  const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
+  // The size of a file includes the work.
+  const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
+  if (freeBytes < diskBytes) return lack("disk space", freeBytes, diskBytes);
+  const { heapLiveBytes = 0, heapLimitBytes = 0, heapDataBytes = heapLiveBytes } = load;
+  if (heapLimitBytes === 0) return undefined;
+  const held = heldBy(ctx, hostId);
+  const share = Math.min(1, (UNEVEN_FACTOR * sizeBytes) / Math.max(1, held.memoryBytes));
+  const inMemory = Math.max(heapBytes, Math.min(share * heapDataBytes, HEAP_FACTOR_MAX * sizeBytes));
+  const needed = storage === "memory" ? inMemory + copiedBytes : MIRROR_FACTOR * (workBytes + copiedBytes);
+  const freeHeap = Math.max(
+    0,
+    HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.capacity.comingBytes(hostId, HEAP),
+  );
+  if (freeHeap < needed) return `${lack("heap", freeHeap, needed)}: raise its --max-old-space-size`;
+  if (copiedBytes === 0 || held.copiedBytes + copiedBytes <= COPIED_SHARE * (freeHeap + held.copiedBytes))
+    return undefined;
+  const what = `no room in its heap for another copy of ${bytesText(copiedBytes)} of stored answers`;
+  return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
+}
+
+/** The split whose children the host is making. */
+export function splitOn({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
+  return openSplits(view.db).find(
+    ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
+  );
+}
+
+/** Sums over the host's shards of objects, as their leaders report them. `memoryBytes` is the size of those in memory. */
+function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
+  const held = { memoryBytes: 0, copiedBytes: 0 };
+  for (const shardId of reports.shardsOn(hostId)) {
+    const info = current.leaderOf(shardId)?.info;
+    // The load of a shard that has just retired is still that from before.
+    if (info?.split === undefined || info.split.phase === "retired") continue;
+    if (storageOf(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
+    held.copiedBytes += info.load?.copiedBytes ?? 0;
+  }
+  return held;
+}

@@ -1,0 +1,164 @@
+/** Decides whether the split of a shard may begin now, and builds its command. Operators and the planner ask alike. */
+import { SLOTS } from "../../../shared/codec/slots.js";
+import { type ErrorCode, OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { storageOf } from "../../../shared/types/storage.js";
+import {
+  type Command,
+  growthOf,
+  KEYSPACE_SHARDS_MAX,
+  type KeyspaceRecord,
+  openSplits,
+  type SlotBounds,
+  slotsOf,
+  supports,
+} from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { passShard } from "../shard-rules.js";
+import { splitObstacleText } from "../wait-text.js";
+import type { SplitObstacle } from "../waits.js";
+import { splitOn, whyNoCapacity } from "./capacity.js";
+import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js";
+
+/** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
+const PAUSE_SLACK_MS = 10_000;
+const PAUSES_MAX = 4;
+
+export interface SplitWish {
+  readonly keyspace: KeyspaceRecord;
+  readonly shardId: ShardId;
+  /** The number of shards to which the split is a step. Without it the shard is halved. */
+  readonly toward?: number;
+  readonly reason: string;
+}
+
+/** The answer to an admin request that meets an obstacle. */
+export interface SplitRefusal {
+  readonly code: ErrorCode;
+  readonly text: string;
+}
+
+export interface PlannedSplit {
+  readonly command: Extract<Command, { readonly kind: "beginSplit" }>;
+  readonly expectedPauseMs: number;
+  /** Description of what will happen. */
+  readonly lines: readonly string[];
+  /** An admin request goes on in spite of these, and a split of the masters waits for them. */
+  readonly cautions: readonly SplitObstacle[];
+}
+
+export interface OrderedSplit extends Omit<PlannedSplit, "cautions"> {
+  /** The cautions. They are part of `lines`, too. */
+  readonly warnings: readonly string[];
+  /** Why the split needs the consent of an operator. Empty if no consent is needed. */
+  readonly against: string;
+}
+
+/** Why no shard of this keyspace can ever be split as things are. */
+export function keyspaceObstacle(
+  ctx: PlanContext,
+  { name, isCopy, ranges }: KeyspaceRecord,
+): SplitObstacle | undefined {
+  if (!supports(ctx.view.db, "beginSplit")) return { kind: "featureLevel" };
+  if (isCopy === true) return { kind: "isCopy", keyspace: name };
+  const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
+  const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
+  return other && { kind: "noObjects", app: other.info.app };
+}
+
+export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | SplitObstacle {
+  const { keyspace, shardId, reason } = wish;
+  const { db, wallClockMs: atMs } = ctx.view;
+  const shard = db.shards.get(shardId);
+  const [, slots] = slotsOf(keyspace).find(([id]) => id === shardId) ?? [];
+  if (shard?.confirmed === undefined || slots === undefined) return { kind: "creating", shardId };
+  const obstacle = keyspaceObstacle(ctx, keyspace) ?? whyNotNow(ctx, keyspace);
+  if (obstacle !== undefined) return obstacle;
+  if (slots.firstSlot === slots.lastSlot) return { kind: "oneSlot", shardId };
+  const hold = ctx.holdOf(shard);
+  if (hold !== undefined) return { kind: "held", shardId, hold };
+  if (shard.operationId !== 0) return { kind: "changing", shardId, operationId: shard.operationId };
+  const { status, facts } = passShard(ctx, shard);
+  const leader = facts?.leader?.info;
+  if (status.health !== "healthy" || leader?.split?.phase !== "open") {
+    return { kind: "unhealthy", shardId, health: status.health, doing: status.doing, waits: status.waits };
+  }
+  const storage = storageOf(shard.spec.app);
+  const cautions: SplitObstacle[] = [];
+  for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
+    const lack = whyNoCapacity(ctx, hostId, leader.load, storage);
+    if (lack !== undefined) return { kind: "noRoom", shardId, hostId, evidence: lack };
+    const other = splitOn(ctx, hostId)?.shardId;
+    if (other !== undefined) cautions.push({ kind: "hostSplitting", hostId, shardId: other });
+    const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
+    if (resource !== undefined) cautions.push({ kind: "lowRoom", shardId, hostId, resource });
+  }
+  const pauseMs = expectedPauseMs(leader.load, storage);
+  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
+  const atSlot = cutSlot(slots, wish.toward);
+  const { lineage, configChangeIndex: cci } = shard.confirmed;
+  const afterSplitId = leader.split.splitId;
+  const halves = `${slots.firstSlot}-${atSlot - 1} and ${atSlot}-${slots.lastSlot}`;
+  return {
+    command: { kind: "beginSplit", shardId, atSlot, lineage, cci, afterSplitId, pauseMaxMs, reason, atMs },
+    expectedPauseMs: pauseMs,
+    lines: [
+      `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
+      `it has ${weightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
+    ],
+    cautions,
+  };
+}
+
+/** Like `planSplit`, but throws the obstacle. */
+export function orderSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit {
+  const planned = planSplit(ctx, wish);
+  if ("kind" in planned) {
+    const { code, text } = refusalOf(planned);
+    throw new OpError(code, text);
+  }
+  const { command, expectedPauseMs, lines, cautions } = planned;
+  const warnings = cautions.map((caution) => `warning: ${splitObstacleText(caution)}`);
+  const against = pauseObjection(wish.shardId, expectedPauseMs);
+  return { command, expectedPauseMs, lines: [...lines, ...warnings], warnings, against };
+}
+
+export function refusalOf(obstacle: SplitObstacle): SplitRefusal {
+  return { code: codeOf(obstacle), text: splitObstacleText(obstacle) };
+}
+
+function codeOf(obstacle: SplitObstacle): ErrorCode {
+  if (obstacle.kind === "featureLevel") return "DL_ERR_VERSION";
+  if (obstacle.kind === "changing" || obstacle.kind === "siblingSplit") return "DL_ERR_OPERATION_OPEN";
+  const isWarming = obstacle.kind === "restrained" && obstacle.restraints.some(({ kind }) => kind === "warmUp");
+  return isWarming ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
+}
+
+/** Undefined if the pause needs no consent. */
+export function longPause(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
+  return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
+}
+
+export function pauseObjection(shardId: ShardId, pauseMs: number): string {
+  const obstacle = longPause(shardId, pauseMs);
+  return obstacle === undefined ? "" : splitObstacleText(obstacle);
+}
+
+/** The first slot of the second child. A range that is to become three shards is cut after a third, so all are equal. */
+function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
+  const slots = lastSlot - firstSlot + 1;
+  const pieces = Math.max(2, Math.round((slots * toward) / SLOTS));
+  return firstSlot + Math.max(1, Math.round((slots * Math.floor(pieces / 2)) / pieces));
+}
+
+function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObstacle | undefined {
+  const { db, isBackingUp } = ctx.view;
+  if (ranges.length >= KEYSPACE_SHARDS_MAX) return { kind: "shardsMax", max: KEYSPACE_SHARDS_MAX };
+  if (!ctx.mayPlan) return { kind: "restrained", restraints: ctx.restraints };
+  const open = openSplits(db).find(({ keyspace }) => keyspace === name);
+  if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
+  if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
+  // The parent stays frozen until its messages to the other shards are delivered.
+  const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
+  return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
+}
