@@ -3,7 +3,7 @@
  * that the sum over all masters is correct.
  */
 
-import type { HostState } from "../../master/detect/index.js";
+import { HOST_STATES } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import {
   type CapacityNotes,
@@ -21,7 +21,6 @@ import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
-const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
 /** The forecast of room tries thousands of placements, so frequent scrapes share one. */
 const FORECAST_EVERY_MS = 10_000;
 
@@ -157,7 +156,7 @@ function hostCounts(view: PlanView | undefined): { readonly up: number; readonly
   const hosts = view === undefined ? [] : [...view.detector.hosts.values()];
   const successors = view === undefined ? undefined : findReplacementHosts(view);
   return {
-    up: hosts.filter(({ liveness, state }) => liveness === "up" && !AWAY.has(state)).length,
-    away: hosts.filter(({ hostId, state }) => AWAY.has(state) && !successors?.has(hostId)).length,
+    up: hosts.filter(({ liveness, state }) => liveness === "up" && !HOST_STATES[state].countsAsAway).length,
+    away: hosts.filter(({ hostId, state }) => HOST_STATES[state].countsAsAway && !successors?.has(hostId)).length,
   };
 }

@@ -43,6 +43,14 @@ const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
 const NO_ADDRESSES: ReadonlySet<string> = new Set();
 const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 
+/** A host that is registered, and neither removed nor in maintenance. */
+interface ActiveHost {
+  readonly host: TrackedHost;
+  readonly registered: RegisteredHost;
+  /** Its liveness is "disconnected" or "down". */
+  readonly isSilent: boolean;
+}
+
 export class FailureDetector {
   readonly #timing: DetectTiming;
   readonly #clock: EffectiveClock;
@@ -317,42 +325,67 @@ export class FailureDetector {
 
   #evaluate(): void {
     this.#missed = undefined;
-    this.#lookAtContacts();
-    const nowMs = this.#clock.nowMs;
-    this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, nowMs);
-    let counted = 0;
-    let known = 0;
-    const outage = new MachineTally();
-    const unreported = new MachineTally();
-    const awaited: HostId[] = [];
-    const zones = new Map<string, MachineTally>();
+    this.#updateIsolation();
+    this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, this.#clock.nowMs);
     // A host at whose address another one reports will not report any more.
     const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
+    const active = this.#updateHosts();
+    const expected = active.filter(isExpected);
+    this.#updateZones(active);
+    this.#updateWarmUp(expected, taken);
+    this.#updateOutage(expected, taken);
+  }
+
+  /** Updates the state of every host. Returns the registered hosts that are neither removed nor in maintenance. */
+  #updateHosts(): ActiveHost[] {
+    const active: ActiveHost[] = [];
     for (const host of this.#hosts.values()) {
       const liveness = this.#liveness(host);
       const isSilent = liveness === "disconnected" || liveness === "down";
-      if (isSilent) host.silentSinceMs ??= nowMs;
+      if (isSilent) host.silentSinceMs ??= this.#clock.nowMs;
       this.#settle(host, liveness);
-      const registered = host.registered;
+      const { registered } = host;
       if (registered === undefined || registered.removed || registered.maintenance) continue;
-      if (!registered.acknowledged) countZone(zones, registered, isSilent);
       host.longSilent ||= this.#isSilentForLong(host);
-      const isExpected = !(host.longSilent || registered.acknowledged || registered.empty === true);
-      if ((isSilent || !host.heard) && !isExpected) continue;
-      if (isSilent) awaited.push(host.hostId);
-      counted += 1;
-      if (host.heard || taken.has(registered.raftAddress)) known += 1;
-      outage.add(registered.machine, isSilent);
-      if (!this.#warm)
-        unreported.add(registered.machine, !this.#hasReported(host) && !taken.has(registered.raftAddress));
+      active.push({ host, registered, isSilent });
     }
-    this.#awaited = awaited;
-    this.#zones.update(zones, nowMs);
-    this.#warm ||= this.#isWarm(known >= counted * KNOWN_PART, unreported, taken);
-    const areReplaced = awaited.every((hostId) => taken.has(this.#hosts.get(hostId)?.registered?.raftAddress ?? ""));
-    const level = this.#outage.update(outage, nowMs, areReplaced);
-    if (level === "ended") for (const host of this.#hosts.values()) if (!this.#fresh(host)) this.#restartTtl(host);
+    return active;
+  }
+
+  #updateZones(active: readonly ActiveHost[]): void {
+    const zones = new Map<string, MachineTally>();
+    for (const { registered, isSilent } of active) {
+      if (registered.zone === "" || registered.acknowledged) continue;
+      const tally = zones.get(registered.zone) ?? new MachineTally();
+      tally.add(registered.machine, isSilent);
+      zones.set(registered.zone, tally);
+    }
+    this.#zones.update(zones, this.#clock.nowMs);
+  }
+
+  #updateWarmUp(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
+    if (this.#warm) return;
+    let known = 0;
+    const unreported = new MachineTally();
+    for (const { host, registered } of expected) {
+      const isReplaced = taken.has(registered.raftAddress);
+      if (host.heard || isReplaced) known += 1;
+      unreported.add(registered.machine, !this.#hasReported(host) && !isReplaced);
+    }
+    this.#warm = this.#isWarm(known >= expected.length * KNOWN_PART, unreported, taken);
+  }
+
+  #updateOutage(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
+    const tally = new MachineTally();
+    for (const { registered, isSilent } of expected) tally.add(registered.machine, isSilent);
+    const awaited = expected.filter(({ isSilent }) => isSilent);
+    this.#awaited = awaited.map(({ host }) => host.hostId);
+    const areReplaced = awaited.every(({ registered }) => taken.has(registered.raftAddress));
+    const level = this.#outage.update(tally, this.#clock.nowMs, areReplaced);
     this.#outageLevel = level === "ended" ? "none" : level;
+    if (level !== "ended") return;
+    // The last hosts may be just about to return. Without a new timeout, their replicas would be replaced immediately.
+    for (const host of this.#hosts.values()) if (!this.#fresh(host)) this.#restartTtl(host);
   }
 
   #isSilentForLong(host: TrackedHost): boolean {
@@ -424,17 +457,14 @@ export class FailureDetector {
    * hosts without members, as no leader expects messages from them.
    */
   #missedTargets(): ReadonlySet<Target> {
-    const missed = new Set<Target>();
+    const reporters = [...this.#hosts.values()].filter((host) => this.#fresh(host));
     const answering = new Set<HostId>();
-    for (const reporter of this.#hosts.values()) {
-      if (!this.#fresh(reporter)) continue;
-      for (const { hostId, connected } of reporter.contacts) if (connected) answering.add(hostId);
-    }
-    for (const reporter of this.#hosts.values()) {
-      if (!this.#fresh(reporter)) continue;
-      for (const target of reporter.missing) missed.add(target);
-      if (reporter.isolation !== "") continue;
-      for (const { hostId, failingMs } of reporter.contacts) {
+    for (const { contacts } of reporters)
+      for (const { hostId, connected } of contacts) if (connected) answering.add(hostId);
+    const missed = new Set<Target>(reporters.flatMap(({ missing }) => [...missing]));
+    // An isolated host cannot connect to anybody, so its failed attempts prove nothing.
+    for (const { contacts } of reporters.filter(({ isolation }) => isolation === "")) {
+      for (const { hostId, failingMs } of contacts) {
         if (failingMs >= this.#timing.peerEvidenceMs && !answering.has(hostId)) missed.add(hostId);
       }
     }
@@ -442,8 +472,7 @@ export class FailureDetector {
   }
 
   /** Uses evidence from peers to find hosts that masters hear, but peers cannot reach. */
-  #lookAtContacts(): void {
-    const attempts: Attempt[] = [];
+  #updateIsolation(): void {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
@@ -452,6 +481,17 @@ export class FailureDetector {
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
     }
+    const { isolated, reached, unreached } = judgeContacts(this.#connectionAttempts(hosts));
+    this.#unreached = unreached;
+    // The absence of peers proves nothing: an isolated host stays isolated until a peer reaches it.
+    for (const host of hosts.values()) {
+      const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
+      host.setIsolation(why, this.#clock.nowMs);
+    }
+  }
+
+  #connectionAttempts(hosts: ReadonlyMap<HostId, TrackedHost>): Attempt[] {
+    const attempts: Attempt[] = [];
     for (const caller of hosts.values()) {
       const from = caller.hostId;
       for (const contact of caller.contacts) {
@@ -462,13 +502,7 @@ export class FailureDetector {
         attempts.push({ from, to, connected, failed, why });
       }
     }
-    const { isolated, reached, unreached } = judgeContacts(attempts);
-    this.#unreached = unreached;
-    // The absence of peers proves nothing: an isolated host stays isolated until a peer reaches it.
-    for (const host of hosts.values()) {
-      const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
-      host.setIsolation(why, this.#clock.nowMs);
-    }
+    return attempts;
   }
 
   /**
@@ -518,10 +552,7 @@ export class FailureDetector {
     const { hostId, state, sinceMs, incarnation, dataSetId } = host;
     const fresh = this.#fresh(host);
     const apiProbe = fresh || host.registered === undefined ? undefined : (host.apiProbe ?? this.#unasked);
-    const failureHistory = state === "Failing" ? "" : host.recentFailuresText(this.#clock.nowMs);
-    const present = this.#reason(host, liveness, unreachableForPeers);
-    const own = failureHistory === "" || present === "" ? present + failureHistory : `${present}; it ${failureHistory}`;
-    const reason = apiProbe?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
+    const reason = this.#explain(host, this.#reason(host, liveness, unreachableForPeers), apiProbe);
     const reached = !this.#unreached.has(hostId);
     const fails = (host.fails(this.#clock.nowMs) || host.isCutOff(this.#clock.nowMs)) && !this.#isHeld(host);
     const isUnsteady = host.failureHistory.isUnsteady(this.#clock.nowMs);
@@ -544,6 +575,14 @@ export class FailureDetector {
     const longSilent = host.longSilent && !this.#isZoneHeld(host);
     const unheard = !fresh && this.#isReporting(host);
     return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
+  }
+
+  /** Adds the host's recent failures and the result of the API probe to the reason for its state. */
+  #explain(host: TrackedHost, reason: string, apiProbe: ApiProbe | undefined): string {
+    // The reason for the state Failing lists the failures already.
+    const failures = host.state === "Failing" ? "" : host.recentFailuresText(this.#clock.nowMs);
+    const text = failures === "" || reason === "" ? reason + failures : `${reason}; it ${failures}`;
+    return apiProbe?.kind === "answered" ? `${text || "silent"}; it ${ANSWERS}` : text;
   }
 
   #reason(host: TrackedHost, liveness: Liveness, missed: boolean): string {
@@ -596,12 +635,13 @@ export class FailureDetector {
   }
 }
 
-/** Hosts without a zone are not counted. */
-function countZone(zones: Map<string, MachineTally>, { zone, machine }: RegisteredHost, silent: boolean): void {
-  if (zone === "") return;
-  const tally = zones.get(zone) ?? new MachineTally();
-  tally.add(machine, silent);
-  zones.set(zone, tally);
+/**
+ * False for a silent host that nobody waits for. Otherwise hosts that died one by one over months would add up to a large
+ * outage, and stop all repairs.
+ */
+function isExpected({ host, registered, isSilent }: ActiveHost): boolean {
+  const isReporting = host.heard && !isSilent;
+  return isReporting || !(host.longSilent || registered.acknowledged || registered.empty === true);
 }
 
 function seconds(ms: number): string {

@@ -3,6 +3,7 @@ export { CurrentReports } from "./current.js";
 export { type ClockStep, DeploymentClock, STEP_WAIT_MS } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";
 export type { ReportVerdict } from "./host.js";
+export { HOST_STATES } from "./host-states.js";
 export { type LoadCurves, writeWeight } from "./load-history.js";
 export {
   type HostReport,

@@ -4,13 +4,10 @@
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command, Severity } from "../db/index.js";
-import type { HostState, Mode } from "../detect/index.js";
+import { HOST_STATES, type HostState, type Mode } from "../detect/index.js";
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 
-const HOST_STATES: ReadonlySet<HostState> = new Set<HostState>([
-  ...(["Disconnected", "Down", "Wiped", "Refused", "Cloned", "Isolated", "Failing"] as const),
-]);
 const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severity>([
   ["quorumLost", "alert"],
   ["inconsistent", "alert"],
@@ -84,8 +81,9 @@ export class EventDetector {
     for (const { hostId, state, reason } of detector.hosts.values()) {
       const was = this.#hosts.get(hostId);
       this.#hosts.set(hostId, state);
-      if (was === undefined || was === state || !(HOST_STATES.has(state) || HOST_STATES.has(was))) continue;
-      const severity = HOST_STATES.has(state) ? "warning" : "info";
+      if (was === undefined || was === state || !(HOST_STATES[state].raisesEvent || HOST_STATES[was].raisesEvent))
+        continue;
+      const severity = HOST_STATES[state].raisesEvent ? "warning" : "info";
       const text = reason === "" ? `was ${was}` : `was ${was}: ${reason}`;
       const event = `host.${state.toLowerCase()}`;
       news.push({ kind: "appendEvent", severity, event, subject: hostId, text, atMs });

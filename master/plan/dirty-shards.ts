@@ -7,7 +7,7 @@
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareInTable, type HostRecord, type MasterView } from "../db/index.js";
-import { CurrentReports, type HostState } from "../detect/index.js";
+import { CurrentReports, HOST_STATES, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
@@ -113,14 +113,14 @@ function isMany(count: number, { shards }: MasterView): boolean {
 }
 
 function isSame(a: HostSight, b: HostSight): boolean {
-  const isSameState = (a.state === b.state || (isAtWork(a.state) && isAtWork(b.state))) && a.fails === b.fails;
+  const isSameState = (a.state === b.state || (isServing(a.state) && isServing(b.state))) && a.fails === b.fails;
   const isSameRoom = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
   return (
     a.record === b.record && isSameState && isSameRoom && a.isCurrent === b.isCurrent && a.dataSetId === b.dataSetId
   );
 }
 
-/** These states differ only in which replicas and leaders the host may get, and a settled shard assigns none. */
-function isAtWork(state: HostState | undefined): boolean {
-  return state === "Up" || state === "Restarted" || state === "Suspect";
+/** A shard that matches its spec assigns no replica and no leader, so changes among these states do not affect it. */
+function isServing(state: HostState | undefined): boolean {
+  return state !== undefined && HOST_STATES[state].isServing;
 }

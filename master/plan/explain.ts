@@ -49,9 +49,10 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
         m.condition,
         m.live ? "live" : "not live",
         m.lost ? "lost" : "",
-        m.leaving ? "leaving" : "",
+        m.eviction === undefined ? "" : "leaving",
         m.trouble?.kind ?? "",
-        m.unsound ?? "",
+        m.eviction === "hostFailing" ? "failing" : "",
+        m.eviction === "lagging" ? "behind" : "",
         m.fault,
       ];
       lines.push(`  replica ${m.replicaId} on ${m.hostId}, ${m.role}: ${words.filter((w) => w !== "").join(", ")}`);

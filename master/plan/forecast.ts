@@ -7,10 +7,11 @@ import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
+import type { MemberFacts } from "./member-facts.js";
 import { matchNonVoterSlots } from "./placement/non-voter-slots.js";
 import { crowdingOf, placeReplica, type Unplaced, whyUnfit } from "./placement/placement.js";
 import { DISK } from "./placement/resources.js";
-import { type Held, hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "./shard-facts.js";
+import { type Held, hostsHolding, type ShardFacts, shardFacts, stayingHosts } from "./shard-facts.js";
 import type { PlanView, Reason } from "./types.js";
 import { waitsText } from "./wait-text.js";
 

@@ -1,4 +1,4 @@
-/** The condition of one member of a shard. shard-facts.ts derives it. */
+/** The condition of one member of a shard. member-facts.ts derives it. */
 import type { ApplyTrouble } from "../../shared/types/control.js";
 
 export type MemberCondition =

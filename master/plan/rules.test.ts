@@ -4,8 +4,9 @@ import type { ReplicaId } from "../../shared/types/ids.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
+import type { MemberFacts } from "./member-facts.js";
 import { guardStep, type MembershipStep } from "./repair/quorum-guard.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "./shard-facts.js";
+import { type ShardFacts, shardFacts } from "./shard-facts.js";
 import { waitsText } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
@@ -37,7 +38,7 @@ function member(replicaId: ReplicaId, role: MemberFacts["role"], live: boolean):
     role,
     live,
     lost: !live,
-    leaving: false,
+    eviction: undefined,
     match: 1,
     applied: 1,
     trouble: undefined,

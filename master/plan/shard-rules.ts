@@ -245,7 +245,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
   const live = facts.voters.filter((m) => m.live).length;
   if (facts.operation?.kind === "move" && live >= spec.voters && missing.length === 0 && witnessed) return "healthy";
   const isIdle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
-  return exact && isIdle && facts.members.every((m) => m.live && !m.leaving) ? "healthy" : "degraded";
+  return exact && isIdle && facts.members.every((m) => m.live && m.eviction === undefined) ? "healthy" : "degraded";
 }
 
 /**

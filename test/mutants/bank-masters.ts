@@ -172,8 +172,8 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "promoted-while-restoring",
-    file: "master/plan/shard-facts.ts",
-    find: "const isUnfit = restoring || ",
+    file: "master/plan/member-facts.ts",
+    find: "const isUnfit = facts.restoring || ",
     replace: "const isUnfit = ",
     invariant: "a replica that serves is replaced by one that cannot serve yet",
     tests: ["master/plan/gentle-repair.integration.test.ts"],

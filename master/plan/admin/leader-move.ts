@@ -9,9 +9,11 @@ import { OpError } from "../../../shared/errors.js";
 import { troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
+import { type LeaderConcern, leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
+import type { MemberFacts } from "../member-facts.js";
 import { filterText, fits } from "../placement/placement-rules.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
+import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { NotDone, PlannedAction, PlanView } from "../types.js";
 import { leadObstacleText } from "../wait-text.js";
 import type { LeadObstacle } from "../waits.js";
@@ -52,21 +54,10 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
 }
 
 /** The reason why the member may not lead; undefined if it may. */
-export function whyNotLead(
-  ctx: PlanContext,
-  { shard, voters }: LedShard,
-  target: MemberFacts,
-): LeadObstacle | undefined {
-  const { hostId } = target;
-  if (!target.live) return { kind: "notLive", condition: target.condition, match: target.match };
-  if (target.trouble !== undefined) return { kind: "trouble", evidence: troubleText(target.trouble) };
-  const shedding = ctx.evacuationReason(hostId);
-  if (shedding !== undefined) return { kind: "host", state: shedding };
-  const state = ctx.host(hostId)?.state ?? "Unknown";
-  if (state !== "Up" && state !== "Restarted") return { kind: "host", state };
-  if (ctx.isDiskFull(hostId)) return { kind: "diskFull" };
-  const slow = ctx.slow.hosts.get(hostId);
-  if (slow !== undefined) return { kind: "slow", evidence: slow };
+export function whyNotLead(ctx: PlanContext, facts: LedShard, target: MemberFacts): LeadObstacle | undefined {
+  const concern = leaderObstacle(ctx, facts, target, "admin");
+  if (concern !== undefined) return describeConcern(ctx, target, concern);
+  const { shard, voters } = facts;
   const rule = ctx.rules(shard.spec).leader;
   const isPreferred = ({ hostId: at }: MemberFacts): boolean => {
     const host = ctx.view.db.hosts.get(at);
@@ -79,6 +70,16 @@ export function whyNotLead(
   )
     return undefined;
   return { kind: "rule", filters: filterText(rule) };
+}
+
+/** Covers the rows of the eligibility table that forbid an admin request. */
+function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeadObstacle {
+  const { hostId, condition, match, trouble } = member;
+  if (concern === "notLive" || concern === "unconfirmed") return { kind: "notLive", condition, match };
+  if (concern === "applyTrouble" && trouble !== undefined) return { kind: "trouble", evidence: troubleText(trouble) };
+  if (concern === "diskFull") return { kind: "diskFull" };
+  if (concern === "hostSlow") return { kind: "slow", evidence: ctx.slow.hosts.get(hostId) ?? "" };
+  return { kind: "host", state: ctx.evacuationReason(hostId) ?? ctx.host(hostId)?.state ?? "Unknown" };
 }
 
 interface Ordered {

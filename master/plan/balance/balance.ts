@@ -11,13 +11,14 @@ import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js"
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import { compareInTable, retirementOf } from "../../db/index.js";
-import type { HostState } from "../../detect/index.js";
+import { HOST_STATES } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
+import type { MemberFacts } from "../member-facts.js";
 import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
 import { DISK } from "../placement/resources.js";
 import { chooseNonVoterToPromote } from "../repair/repair.js";
 import { SMALL_SHARDS_PER_SLOT, transferWeight } from "../repair/transfer-weight.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { BalanceObstacle, Wait } from "../waits.js";
 import { balanceLeaders, keepUneven } from "./balance-leaders.js";
@@ -69,9 +70,6 @@ export function* balance(ctx: PlanContext, busy: boolean): Sliced<BalanceResult>
   return { actions: [...actions, ...transfers], waits: [] };
 }
 
-/** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
-const CALM: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
-
 /** Nothing is balanced while a host is missing, as its return would undo the moves. Hosts without members do not matter. */
 function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefined {
   if (busy) return { kind: "repairs" };
@@ -81,7 +79,7 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): BalanceObstacle | undefine
   for (const host of ctx.view.db.hosts.values()) {
     if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
     const state = ctx.host(host.hostId)?.state ?? "Unknown";
-    if (!CALM.has(state)) return { kind: "hostAway", hostId: host.hostId, state };
+    if (!HOST_STATES[state].allowsBalancing) return { kind: "hostAway", hostId: host.hostId, state };
   }
   const { calmMs } = ctx.view.config;
   return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };

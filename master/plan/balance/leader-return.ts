@@ -10,12 +10,13 @@ import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import { openSplits, retirementOf, type ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { hostObstacle, leaderObstacle } from "../eligibility.js";
 import type { LeaderOffer } from "../memory.js";
 import type { PlannedAction } from "../types.js";
-import { canLead, countOf, mayLead, type Round, requestTransfer, toleranceOf, transferable } from "./leader-round.js";
+import { countOf, mayLead, type Round, requestTransfer, toleranceOf, transferable } from "./leader-round.js";
 import { inUse } from "./moves.js";
 
-/** A host has this long after its return to catch up and get its share. A crash excludes it for the same time. */
+/** A host has this long after its return to catch up and get its share. */
 const RETURN_MS = 300_000;
 const NEW_SHARD_MS = 60_000;
 /** The pause after a round with transfers, and after one without. The time per replica bounds the CPU use of searching. */
@@ -108,7 +109,7 @@ function listReceivers(round: Round, includesNewShards: boolean): Receiver[] {
   const receivers: Receiver[] = [];
   for (const [hostId, count] of counts) {
     const host = ctx.host(hostId);
-    if ((host?.state !== "Up" && host?.state !== "Restarted") || isRecent(host.crashedMs)) continue;
+    if (host === undefined || hostObstacle(ctx, hostId, "return") !== undefined) continue;
     const returnedMs = isRecent(host.returnedMs) ? host.returnedMs : undefined;
     const tolerance = returnedMs === undefined ? usual : strict;
     if ((returnedMs !== undefined || includesNewShards) && most - count > tolerance)
@@ -155,7 +156,8 @@ function offerLeadership(round: Round, shard: ShardRecord, { hostId, returnedMs,
   if (round.done.has(shardId) || ctx.isChanging(shardId) || ctx.memory.isCooling(offered)) return false;
   const facts = transferable(ctx, shard);
   const to = facts?.voters.find((member) => member.hostId === hostId);
-  if (facts?.leader === undefined || to === undefined || !canLead(to) || to.progress !== undefined) return false;
+  if (facts?.leader === undefined || to === undefined || leaderObstacle(ctx, facts, to, "return") !== undefined)
+    return false;
   const from = { hostId: facts.leader.hostId, replicaId: facts.leader.info.replicaId };
   // A leader that an operator or load balancing has chosen stays, unless its host has restarted since.
   const sinceReturnMs = ctx.nowMs - (ctx.host(from.hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY);

@@ -6,6 +6,7 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import { fits, type HostFilter } from "../placement/placement-rules.js";
 import { isLeaderStalled } from "../repair/stalled.js";
@@ -72,15 +73,9 @@ export function factsIfLeaderMovable(ctx: PlanContext, shard: ShardRecord): Shar
 
 export type Candidate = ShardFacts["voters"][number];
 
-export function canLead({ live, trouble, unchecked }: Candidate): boolean {
-  return live && trouble === undefined && unchecked !== true;
-}
-
 export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
-  return facts.voters.filter((m) => {
-    if (ctx.isCold(m.hostId) || !canLead(m)) return false;
-    return m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
-  });
+  const others = facts.voters.filter((m) => m.hostId !== facts.leader?.hostId && counts.has(m.hostId));
+  return others.filter((m) => leaderObstacle(ctx, facts, m, "balance") === undefined);
 }
 
 /** Transfers the leadership, and keeps balancing from moving it again soon. */

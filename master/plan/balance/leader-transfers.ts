@@ -7,15 +7,17 @@
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
+import { leaderHandicap, leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
+import type { MemberFacts } from "../member-facts.js";
 import type { TransferPurpose } from "../memory.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
+import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
 import { isFaster } from "./slow-hosts.js";
 
-const SLOW_WEIGHT = 1e9;
-const COLD_WEIGHT = 1e6;
+/** More than any number of leaders, so that the number only decides between members with the same handicap. */
+const HANDICAP_WEIGHT = 1e6;
 /** A step waits this many times `retryMs` for a leadership transfer. */
 const TRANSFER_RETRIES = 4;
 
@@ -88,16 +90,9 @@ function chooseNextLeader(
   let best: MemberFacts | undefined;
   let bestLeaders = 0;
   for (const m of facts.voters) {
-    if (!m.live || !fits(m.hostId) || ctx.evacuationReason(m.hostId) !== undefined || ctx.isDiskFull(m.hostId))
-      continue;
-    const state = ctx.host(m.hostId)?.state;
-    if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
+    if (!fits(m.hostId) || leaderObstacle(ctx, facts, m, "evacuate") !== undefined) continue;
     if (ctx.memory.member(facts.shard.shardId, m.replicaId).wasRunning("nextLeader")) return m;
-    // A host that is cold or receives large copies is a bad choice, and a slow one or an unchecked replica the last.
-    // All are better than a host that is taken out of use.
-    const isHindered = ctx.isCold(m.hostId) || ctx.incomingLarge(m.hostId) > 0;
-    const handicap = (ctx.slow.hosts.has(m.hostId) || m.unchecked ? SLOW_WEIGHT : 0) + (isHindered ? COLD_WEIGHT : 0);
-    const leaders = ctx.leaderCount(m.hostId) + handicap;
+    const leaders = ctx.leaderCount(m.hostId) + HANDICAP_WEIGHT * leaderHandicap(ctx, facts, m, "evacuate");
     if (best !== undefined && leaders >= bestLeaders) continue;
     best = m;
     bestLeaders = leaders;

@@ -3,23 +3,18 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
 import { openMove } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
-import { isTooOld } from "../host-levels.js";
+import { isInUse } from "../eligibility.js";
+import type { MemberFacts } from "../member-facts.js";
 import { compareRanks, matesOf, spreadCost, whyNot } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
 import { commit } from "../repair/host-requests.js";
 import { guardStep } from "../repair/quorum-guard.js";
-import { hostsHolding, type MemberFacts, type ShardFacts, shardFacts, stayingHosts } from "../shard-facts.js";
+import { hostsHolding, type ShardFacts, shardFacts, stayingHosts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 /** Hosts that may hold replicas. */
 export function inUse(ctx: PlanContext): HostRecord[] {
-  const hosts: HostRecord[] = [];
-  for (const host of ctx.view.db.hosts.values()) {
-    const state = ctx.host(host.hostId)?.state;
-    if (!host.admitted || state === "Isolated" || isTooOld(ctx.view, host.hostId)) continue;
-    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isAvoided(host.hostId)) hosts.push(host);
-  }
-  return hosts;
+  return ctx.hosts.filter(({ hostId }) => isInUse(ctx, hostId));
 }
 
 export interface Moved {
@@ -52,7 +47,8 @@ export function factsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts
   const { leader, members, voters, inconsistent, toConfirm } = facts;
   const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
   const whole =
-    voters.length === shard.spec.voters && members.every((m) => m.live && !m.leaving && m.trouble === undefined);
+    voters.length === shard.spec.voters &&
+    members.every((m) => m.live && m.eviction === undefined && m.trouble === undefined);
   return quiet && whole && guardStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
 }
 

@@ -7,7 +7,7 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
-import type { HostState } from "../../detect/index.js";
+import { HOST_STATES, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import type { HostObstacle, HostShortage, Wait } from "../waits.js";
@@ -136,11 +136,9 @@ function endsSoon({ kind }: HostObstacle): boolean {
   return kind === "busy" || kind === "filling" || kind === "clearing";
 }
 
-const PASSING_STATES: ReadonlySet<HostState> = new Set(["Suspect", "Restarted", "Unknown"]);
-
 /** True for obstacles that soon disappear by themselves. */
 function isPassing(obstacle: HostObstacle): boolean {
-  return obstacle.kind === "state" ? PASSING_STATES.has(obstacle.name) : endsSoon(obstacle);
+  return obstacle.kind === "state" ? HOST_STATES[obstacle.name].isTransient : endsSoon(obstacle);
 }
 
 /** Why a host cannot take a replica of this shard; undefined = it can. */
@@ -177,15 +175,13 @@ function isSteadyNow(ctx: PlanContext, hostId: HostId): boolean {
   return host?.liveness === "up" && host.fails !== true;
 }
 
-const ABSENT: ReadonlySet<HostState> = new Set(["Unknown", "Suspect", "Restarted", "Disconnected", "Down"]);
-
 /** False if an operator has declared the host lost, or another host reports from its address. */
 function isExpectedBack(
   ctx: PlanContext,
   { hostId, raftAddress, acknowledgedAtMs }: HostRecord,
   state: HostState,
 ): boolean {
-  if (!ABSENT.has(state) || acknowledgedAtMs > 0) return false;
+  if (!HOST_STATES[state].mayReturn || acknowledgedAtMs > 0) return false;
   return !ctx.hosts.some(
     (other) => other.raftAddress === raftAddress && other.hostId !== hostId && ctx.current.has(other.hostId),
   );

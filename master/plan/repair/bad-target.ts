@@ -8,9 +8,10 @@ import { spanText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { hasLostData, type MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
 import { placeReplica } from "../placement/placement.js";
-import { hasLostData, hostsHolding, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import { crashedBy } from "./crash-spread.js";
 
 /** The note with which the operation fails; undefined = it keeps its target. */

@@ -4,7 +4,9 @@
  * needs nothing keeps such a leader: silence on NATS alone moves nothing.
  */
 import type { PlanContext } from "../context.js";
-import type { MemberFacts, ShardFacts } from "../shard-facts.js";
+import { leaderObstacle } from "../eligibility.js";
+import type { MemberFacts } from "../member-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { ApiTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
@@ -14,13 +16,7 @@ const UNANSWERED_ATTEMPT = 3;
 export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
-  const mayLead = (m: MemberFacts): boolean =>
-    m.hostId !== hostId &&
-    (m.live || (facts.leader === undefined && m.condition === "unconfirmed")) &&
-    m.trouble === undefined &&
-    ctx.host(m.hostId)?.state === "Up" &&
-    ctx.evacuationReason(m.hostId) === undefined;
-  const able = facts.voters.filter(mayLead);
+  const able = facts.voters.filter((m) => m.hostId !== hostId && leaderObstacle(ctx, facts, m, "cutOff") === undefined);
   // By chance, because a voter may lag unseen while its leader does not report.
   const next = able[ctx.pick(facts.shard.shardId, Math.max(1, able.length))];
   return next && { hostId, replicaId: next.replicaId };
@@ -33,7 +29,8 @@ function silentLeader(ctx: PlanContext, facts: ShardFacts): string | undefined {
   const isGone = (m: MemberFacts): boolean => m.hostId !== host.hostId && ctx.host(m.hostId)?.liveness === "down";
   const isWhole =
     voters.length === shard.spec.voters && nonVoterSlots.missing.length + nonVoterSlots.surplus.length === 0;
-  const needsChange = operation !== undefined || !isWhole || members.some((m) => m.lost || m.leaving || isGone(m));
+  const needsChange =
+    operation !== undefined || !isWhole || members.some((m) => m.lost || m.eviction !== undefined || isGone(m));
   return needsChange ? host.hostId : undefined;
 }
 

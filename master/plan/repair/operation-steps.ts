@@ -11,7 +11,8 @@ import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from 
 import type { LeaderClaim } from "../../detect/index.js";
 import { hasNextLeader, mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { isExpendable, type MemberFacts, type ShardFacts } from "../shard-facts.js";
+import { isExpendable, isUnhealthy, isUnreliable, type MemberFacts } from "../member-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 import { whyBadTarget } from "./bad-target.js";
@@ -149,7 +150,11 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
     return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
   // If the old replica returns before the promotion, keeping it is better than finishing the copy.
-  if (back?.condition === "running" && !back.leaving && running.ctx.host(back.hostId)?.state !== "Failing") {
+  if (
+    back?.condition === "running" &&
+    back.eviction === undefined &&
+    running.ctx.host(back.hostId)?.state !== "Failing"
+  ) {
     const why = back.trouble?.kind === "damaged" ? "stays, because no voter has sound data to copy" : "is back";
     return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} ${why}` };
   }
@@ -190,9 +195,9 @@ function whyNotMove(
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
   // A move has no time limit, and so must not keep a repair waiting. The repair takes over its copy.
-  const unwell = facts.voters.find((m) => m.leaving && (m.unsound !== undefined || m.trouble !== undefined));
-  if (unwell !== undefined)
-    return { state: "canceled", note: `replica ${unwell.replicaId} on ${unwell.hostId} is replaced first` };
+  const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m));
+  if (unhealthy !== undefined)
+    return { state: "canceled", note: `replica ${unhealthy.replicaId} on ${unhealthy.hostId} is replaced first` };
   return facts.voters.length === voters ? undefined : { state: "canceled", note: "the desired voter count changed" };
 }
 
@@ -220,7 +225,7 @@ function newcomerUnfit(running: RunningOperation, newMember: ReplicaPlace): Oper
   const other = member === undefined && facts.members.find(({ hostId }) => hostId === newMember.hostId);
   if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
-  if (member?.trouble !== undefined && member.leaving) {
+  if (member?.trouble !== undefined && member.eviction !== undefined) {
     return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
@@ -245,8 +250,9 @@ function whyEndAfterPromotion(
   const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  const mayRecover = !added.lost && added.unsound === undefined && whyHostLost(ctx, newMember) === undefined;
-  if ((operation.kind === "move" || old.leaving) && mayRecover) return checkStepTimeout(ctx, operation, added);
+  const mayRecover = !added.lost && !isUnreliable(added) && whyHostLost(ctx, newMember) === undefined;
+  if ((operation.kind === "move" || old.eviction !== undefined) && mayRecover)
+    return checkStepTimeout(ctx, operation, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
@@ -257,7 +263,7 @@ function whyNotRemove(
   const member = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (member === undefined || operation.step > 0) return undefined;
   const { spec, failure } = facts.shard;
-  const mustGo = member.lost || member.leaving || member.replicaId === failure?.replicaId;
+  const mustGo = member.lost || member.eviction !== undefined || member.replicaId === failure?.replicaId;
   if (member.role === "nonVoting") {
     const surplus = facts.nonVoterSlots.surplus.includes(member.replicaId);
     return mustGo || surplus ? undefined : { state: "canceled", note: "the member is needed again" };
@@ -346,7 +352,7 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outco
   const term = facts.leader?.info.term ?? 0;
   const isSuspected =
     (facts.shard.failure?.count ?? 0) >= SENDER_FAILURES ||
-    facts.members.some(({ unsound, condition }) => unsound === "behind" && condition !== "silent");
+    facts.members.some(({ eviction, condition }) => eviction === "lagging" && condition !== "silent");
   if (!isSuspected) return undefined;
   const timers = ctx.memory.shard(operation.shardId);
   // A later term means that the leader has changed already.

@@ -1,16 +1,17 @@
 /**
- * Decides which operation a shard needs, most urgent first: remove obstacles → replace lost voters → remove lost
- * witnesses → add missing voters → replace leaving ones → remove extra ones → witnesses → non-voting members. The
- * result is only a request: plan.ts opens the operations, smallest margin first, within the limits.
+ * Decides which operation a shard needs, by a list of checks. The result is only a request: plan.ts opens the operations,
+ * smallest margin first, within the limits.
  *
  * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
  * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
- * data is not copied again. A lost or unsound voter is replaced by another non-voting member if possible (`chooseNonVoterToPromote`).
+ * data is not copied again. A lost or unreliable voter is replaced by another non-voting member if possible
+ * (`chooseNonVoterToPromote`).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { type Eviction, isExpendable, isUnhealthy, isUnreliable, type MemberFacts } from "../member-facts.js";
 import {
   compareRanks,
   crowdingOf,
@@ -18,14 +19,15 @@ import {
   type PlacementRequest,
   placeReplica,
   spreadCost,
+  type Unplaced,
   whyUnfit,
 } from "../placement/placement.js";
-import { hostsHolding, isExpendable, type MemberFacts, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import { finding, NO_WAITS, type Wait } from "../waits.js";
 import { canTakeItsPlace } from "./bad-target.js";
 import { crashedBy } from "./crash-spread.js";
 import { retryDelayMs } from "./host-requests.js";
-import type { WantedOperation } from "./operation-outcome.js";
+import type { Built, NotBuilt, WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum } from "./replacement.js";
@@ -38,45 +40,95 @@ export type Decision =
 
 const NOTHING: Decision = { waiting: NO_WAITS };
 
-export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
-  const { voters, nonVotings, shard } = facts;
-  const { spec } = shard;
-  const stray = nonVotings.find((m) => m.lost || m.leaving || m.replicaId === shard.failure?.replicaId);
-  if (stray !== undefined) return removing(facts, stray, `non-voting member ${describe(stray)}`);
+/** Returns undefined if the shard does not have this problem. The next check then runs. */
+type Check = (ctx: PlanContext, facts: ShardFacts) => Decision | undefined;
 
-  // Lost members come first: a voter that is added beside them could raise the quorum (M9).
-  const [first] = lostVoting(facts);
-  if (first?.role === "witness") return removing(facts, first, `lost witness ${describe(first)}`);
-  if (first !== undefined && voters.length > spec.voters) return removing(facts, first, `lost ${describe(first)}`);
-  if (first !== undefined)
-    return adding(ctx, facts, { kind: "replace", reason: `lost ${describe(first)}`, oldMember: first });
-  if (voters.length < spec.voters) {
-    return adding(ctx, facts, { kind: "makeUp", reason: `${voters.length} of ${spec.voters} voters` });
+/** The most urgent problem comes first. A shard has one operation at a time, so only the first finding counts. */
+const CHECKS: readonly Check[] = [
+  removeStrayNonVoter,
+  replaceLostMember,
+  addMissingVoter,
+  replaceEvictedVoter,
+  removeExtraVoter,
+  fixWitnesses,
+  fixNonVoters,
+];
+
+export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
+  for (const check of CHECKS) {
+    const decision = check(ctx, facts);
+    if (decision !== undefined) return decision;
   }
-  const leaving = voters.find((m) => m.leaving && isUnwell(m)) ?? voters.find((m) => m.leaving);
-  if (leaving !== undefined && voters.length > spec.voters)
-    return removing(facts, leaving, `leaving ${describe(leaving)}`);
-  if (leaving !== undefined)
-    return adding(ctx, facts, { kind: "replace", reason: `leaving ${describe(leaving)}`, oldMember: leaving });
-  if (voters.length > spec.voters) {
-    const extra = extraVoter(ctx, facts);
-    const reason = `${voters.length} voters, wanted ${spec.voters}`;
-    return extra === undefined ? NOTHING : removing(facts, extra, reason);
-  }
-  const witness = witnessNeed(facts);
-  if (witness !== undefined) {
-    return witness.remove === undefined
-      ? adding(ctx, facts, { kind: "addWitness", reason: witness.reason, oldMember: witness.oldMember })
-      : removing(facts, witness.remove, witness.reason);
-  }
+  return NOTHING;
+}
+
+/** A useless non-voting member may occupy the only host that could take a new voter, and removing it risks nothing. */
+function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const failedId = facts.shard.failure?.replicaId;
+  const stray = facts.nonVotings.find((m) => m.lost || m.eviction !== undefined || m.replicaId === failedId);
+  return stray && removing(facts, stray, `non-voting member ${describe(stray)}`);
+}
+
+/** Comes before `addMissingVoter`, because a voter that is added beside a lost one could raise the quorum (M9). */
+function replaceLostMember(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const [lost] = lostVoting(facts);
+  if (lost === undefined) return undefined;
+  if (lost.role === "witness") return removing(facts, lost, `lost witness ${describe(lost)}`);
+  return replaceOrRemove(ctx, facts, lost, `lost ${describe(lost)}`);
+}
+
+function addMissingVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
+  return actual < wanted ? adding(ctx, facts, { kind: "makeUp", reason: `${actual} of ${wanted} voters` }) : undefined;
+}
+
+/** An unhealthy voter goes before one that is only drained, which still serves the shard well. */
+function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const evicted =
+    facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m)) ??
+    facts.voters.find((m) => m.eviction !== undefined);
+  return evicted && replaceOrRemove(ctx, facts, evicted, `leaving ${describe(evicted)}`);
+}
+
+/** A shard with more voters than it wants needs no replacement. */
+function replaceOrRemove(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
+  if (facts.voters.length > facts.shard.spec.voters) return removing(facts, oldMember, reason);
+  return adding(ctx, facts, { kind: "replace", reason, oldMember });
+}
+
+function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
+  if (actual <= wanted) return undefined;
+  const extra = extraVoter(ctx, facts);
+  return extra === undefined ? NOTHING : removing(facts, extra, `${actual} voters, wanted ${wanted}`);
+}
+
+/**
+ * Witnesses that were added manually count, but are never removed. A new witness votes before it runs. So a lost one is
+ * removed first, which does not make the quorum harder to reach; adding first would. A live one is removed last.
+ */
+function fixWitnesses(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+  const { witnesses, shard } = facts;
+  const [actual, wanted] = [witnesses.length, shard.spec.witnesses];
+  const ours = witnesses.filter((m) => shard.dataSets.has(m.replicaId));
+  const failed = ours.find((m) => m.replicaId === shard.failure?.replicaId);
+  if (failed !== undefined) return removing(facts, failed, `lost witness ${describe(failed)}`);
+  const evicted = ours.find((m) => m.eviction !== undefined);
+  const extra = evicted ?? ours.at(-1);
+  if (actual > wanted && extra !== undefined) return removing(facts, extra, `${actual} witnesses, wanted ${wanted}`);
+  if (evicted === undefined && actual >= wanted) return undefined;
+  const reason = evicted === undefined ? `${actual} of ${wanted} witnesses` : `leaving witness ${describe(evicted)}`;
+  return adding(ctx, facts, { kind: "addWitness", reason, oldMember: evicted });
+}
+
+function fixNonVoters(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const { missing, wanted } = facts.nonVoterSlots;
+  const actual = facts.nonVotings.length;
   const surplus = surplusOf(facts).at(-1);
-  const what = `${nonVotings.length} non-voting members, wanted ${wanted}`;
+  const what = `${actual} non-voting members, wanted ${wanted}`;
   // A member that fits no slot is removed only after one that fits has been added.
-  if (surplus !== undefined && (missing.length === 0 || nonVotings.length > wanted)) {
-    return removing(facts, surplus, what);
-  }
-  if (missing.length === 0) return NOTHING;
+  if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
+  if (missing.length === 0) return undefined;
   const names = [...new Set(missing.map((slot) => slot.name))].join(", ");
   return adding(ctx, facts, { kind: "addNonVoting", reason: `${what}: missing ${names}` });
 }
@@ -90,46 +142,20 @@ export function removeLeftoverNonVoter(facts: ShardFacts): Decision {
   return removing(facts, ours, `left behind: ${describe(ours)}`);
 }
 
-interface WitnessNeed {
-  readonly reason: string;
-  /** The witness to remove. If undefined, a witness is added, and `oldMember` is removed afterwards. */
-  readonly remove?: MemberFacts;
-  readonly oldMember?: MemberFacts;
-}
-
-/**
- * Witnesses that were added manually count, but are never removed. A new witness votes before it runs. So a lost one is
- * removed first, which does not make the quorum harder to reach; adding first would. A live one is removed last.
- */
-function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined {
-  const wanted = shard.spec.witnesses;
-  const ours = witnesses.filter((m) => shard.dataSets.has(m.replicaId));
-  const failed = ours.find((m) => m.replicaId === shard.failure?.replicaId);
-  if (failed !== undefined) return { reason: `lost witness ${describe(failed)}`, remove: failed };
-  const leaving = ours.find((m) => m.leaving);
-  const extra = leaving ?? ours.at(-1);
-  if (witnesses.length > wanted && extra !== undefined) {
-    return { reason: `${witnesses.length} witnesses, wanted ${wanted}`, remove: extra };
-  }
-  if (leaving !== undefined) return { reason: `leaving witness ${describe(leaving)}`, oldMember: leaving };
-  if (witnesses.length < wanted) return { reason: `${witnesses.length} of ${wanted} witnesses` };
-  return undefined;
-}
-
-function isUnwell({ trouble, unsound }: MemberFacts): boolean {
-  return trouble !== undefined || unsound !== undefined;
-}
-
-const UNSOUND = { failing: "its host keeps failing", behind: "it does not catch up" };
-
 function describe(m: MemberFacts): string {
-  const leaves = m.trouble?.kind ?? (m.unsound === undefined ? "its host is draining" : UNSOUND[m.unsound]);
-  const why = m.leaving && !m.lost ? leaves : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
+  const condition = m.fault === "" ? m.condition : `${m.condition}: ${m.fault}`;
+  const why = m.eviction === undefined || m.lost ? condition : (m.trouble?.kind ?? evictionText(m.eviction));
   return `replica ${m.replicaId} on ${m.hostId} (${why})`;
 }
 
+/** A member that is evicted for its trouble is described by that trouble instead. */
+function evictionText(eviction: Eviction): string {
+  if (eviction === "hostFailing") return "its host keeps failing";
+  return eviction === "lagging" ? "it does not catch up" : "its host is draining";
+}
+
 /**
- * The best extra voter to remove: not live, then unwell, then not the leader, then the one whose removal
+ * The best extra voter to remove: not live, then unhealthy, then not the leader, then the one whose removal
  * improves the spread most, then the one on the host with the most replicas, then the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
@@ -138,7 +164,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
     const leads = facts.leader?.info.replicaId === m.replicaId ? 1 : 0;
     return [
       m.live ? 1 : 0,
-      isUnwell(m) ? 0 : 1,
+      isUnhealthy(m) ? 0 : 1,
       leads,
       -crowdingOf(ctx, m.hostId, others),
       -ctx.replicaCount(m.hostId),
@@ -151,8 +177,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
 function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
   const refusal = guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId });
   if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: oldMember.replicaId } }] };
-  const steps = [step("remove", placeOf(facts, oldMember))];
-  return { wantedOperation: { kind: "remove", reason, build: () => ({ kind: "remove", steps }) } };
+  return { wantedOperation: { kind: "remove", reason, build: () => buildRemoval(facts, oldMember) } };
 }
 
 interface Need {
@@ -161,54 +186,98 @@ interface Need {
   readonly oldMember?: MemberFacts | undefined;
 }
 
-function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, oldMember }: Need): Decision {
-  const refusal = guardStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
-  const delayed = (wait: Wait): Decision => ({ waiting: [finding("wanted", reason), wait] });
-  if (refusal !== undefined) return delayed({ ...refusal, blocked: "add" });
-  if (isLedByDiverged(ctx, facts)) return delayed({ kind: "divergedLeader" });
-  const hostIds = crashedBy(ctx, facts);
-  if (hostIds.length > 0) return delayed({ kind: "crashesFollow", hostIds });
-  const failure = facts.shard.failure;
-  if (failure !== undefined) {
-    const timers = ctx.memory.shard(facts.shard.shardId);
-    if (!timers.hasLasted("retryDelay", retryDelayMs(ctx, failure.count), failure.count)) {
-      return delayed({ kind: "retryDelay", operationId: failure.operationId, reason: failure.reason });
-    }
-  }
-  const build: WantedOperation["build"] = () => {
-    const taken = hostsHolding(ctx, facts);
-    const votes = kind !== "addNonVoting" && kind !== "addWitness";
-    const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || oldMember.unsound !== undefined);
-    const adopted = votes
-      ? (findReusableNonVoter(facts) ??
-        (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined))
-      : undefined;
-    const old = oldMember && placeOf(facts, oldMember);
-    const removesFirst = oldMember?.lost === true && promotionRaisesQuorum(facts);
-    if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old, removesFirst) };
-    const staying = stayingHosts(facts, oldMember);
-    const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
-    const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying, limited: true };
-    const waitsForBetterSpread = oldMember?.live === true && !isUnwell(oldMember);
-    const placement = placeFirst(ctx, facts, {
-      ...request,
-      waitsForBetterSpread,
-      isUrgent: !waitsForBetterSpread,
-      avoid: failure?.hostId ?? "",
-    });
-    // The only other host has just failed as a target, so that of a voter without data is the better choice.
-    const isRepeated = "place" in placement && placement.place.hostId === failure?.hostId;
-    if (isRepeated && old !== undefined && canTakeItsPlace(ctx, oldMember) && canRemoveFirst(facts, oldMember))
-      return { kind: "remove", steps: [step("remove", old)] };
-    if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
-    if (!placement.temporary && oldMember?.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
-      const { action, wait } = restartInPlace(ctx, facts, oldMember);
-      return { ...placement, waits: [...placement.waits, wait], instead: action };
-    }
-    if (placement.temporary || old === undefined || !canRemoveFirst(facts, oldMember)) return placement;
-    return { kind: "remove", steps: [step("remove", old)] };
-  };
+function adding(ctx: PlanContext, facts: ShardFacts, need: Need): Decision {
+  const { kind, reason } = need;
+  const wait = checkCanAdd(ctx, facts, kind);
+  if (wait !== undefined) return { waiting: [finding("wanted", reason), wait] };
+  const build = (): Built | NotBuilt => reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
   return { wantedOperation: { kind, reason, build } };
+}
+
+/** Returns why no member may be added now. */
+function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): Wait | undefined {
+  const refusal = guardStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
+  if (refusal !== undefined) return { ...refusal, blocked: "add" };
+  // The new member would get its state from this leader.
+  if (isLedByDiverged(ctx, facts)) return { kind: "divergedLeader" };
+  // A shard that crashes its hosts would crash the new host as well.
+  const hostIds = crashedBy(ctx, facts);
+  if (hostIds.length > 0) return { kind: "crashesFollow", hostIds };
+  const { failure, shardId } = facts.shard;
+  if (failure === undefined) return undefined;
+  if (ctx.memory.shard(shardId).hasLasted("retryDelay", retryDelayMs(ctx, failure.count), failure.count))
+    return undefined;
+  return { kind: "retryDelay", operationId: failure.operationId, reason: failure.reason };
+}
+
+/** Makes a voter of a non-voting member, which has the data already. */
+function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): Built | undefined {
+  if (roleOf(need) !== "voter") return undefined;
+  const { oldMember } = need;
+  // A non-voting member that the spec wants must itself be replaced afterwards. That is worth it only in an emergency.
+  const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isUnreliable(oldMember));
+  const reused =
+    findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
+  return reused && buildAddition(facts, need, placeOf(facts, reused));
+}
+
+function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): Built | NotBuilt {
+  const { oldMember } = need;
+  const placement = chooseHost(ctx, facts, need);
+  if (!("place" in placement)) return fallBackWithoutHost(ctx, facts, oldMember, placement);
+  // The only free host has just failed as a target. The host of a voter that has lost its data is the better choice.
+  const hasJustFailed = placement.place.hostId === facts.shard.failure?.hostId;
+  if (hasJustFailed && oldMember && canTakeItsPlace(ctx, oldMember) && canRemoveFirst(facts, oldMember))
+    return buildRemoval(facts, oldMember);
+  return buildAddition(facts, need, placement.place);
+}
+
+function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): Placement {
+  const { shardId, spec, failure } = facts.shard;
+  const { oldMember } = need;
+  // While the old member still serves, as in a drain, a good spread matters more than speed.
+  const waitsForBetterSpread = oldMember?.live === true && !isUnhealthy(oldMember);
+  return placeFirst(ctx, facts, {
+    role: roleOf(need),
+    shardId,
+    spec,
+    taken: hostsHolding(ctx, facts),
+    staying: stayingHosts(facts, oldMember),
+    limited: true,
+    waitsForBetterSpread,
+    isUrgent: !waitsForBetterSpread,
+    avoid: failure?.hostId ?? "",
+  });
+}
+
+/** If no host will become free soon, the old member's own host is the only remedy. */
+function fallBackWithoutHost(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  oldMember: MemberFacts | undefined,
+  unplaced: Unplaced,
+): Built | NotBuilt {
+  if (unplaced.temporary || oldMember === undefined) return unplaced;
+  // A restart may cure a stalled replica, but not damaged data.
+  if (oldMember.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
+    const { action, wait } = restartInPlace(ctx, facts, oldMember);
+    return { ...unplaced, waits: [...unplaced.waits, wait], instead: action };
+  }
+  return canRemoveFirst(facts, oldMember) ? buildRemoval(facts, oldMember) : unplaced;
+}
+
+function roleOf({ kind }: Need): Role {
+  if (kind === "addNonVoting") return "nonVoting";
+  return kind === "addWitness" ? "witness" : "voter";
+}
+
+function buildAddition(facts: ShardFacts, { kind, oldMember }: Need, place: ReplicaPlace): Built {
+  const removesFirst = oldMember?.lost === true && promotionRaisesQuorum(facts);
+  return { kind, steps: stepsFor(kind, place, oldMember && placeOf(facts, oldMember), removesFirst) };
+}
+
+function buildRemoval(facts: ShardFacts, member: MemberFacts): Built {
+  return { kind: "remove", steps: [step("remove", placeOf(facts, member))] };
 }
 
 /** Fills the first slot for which a host is available, so that one group without hosts does not block the others. */
@@ -233,8 +302,8 @@ function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFa
  * can take the new replica (two members never share a host). This costs nothing, as the voter could never help a quorum
  * again. A voter on a silent host stays, because it may return with its data.
  */
-function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts | undefined): boolean {
-  if (oldMember === undefined || !isExpendable(oldMember)) return false;
+function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
+  if (!isExpendable(oldMember)) return false;
   return guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId }) === undefined;
 }
 
@@ -271,12 +340,12 @@ function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly
 type Placed = Pick<MemberFacts, "hostId">;
 
 /**
- * Chooses a non-voting member that takes the place of a lost or unsound voter. It has the data already, so the shard is
- * at full strength within seconds. The non-voting member is replaced afterwards.
+ * Chooses a non-voting member that takes the place of a lost or unreliable voter. It has the data already, so the shard is
+ * fully replicated within seconds. The non-voting member is replaced afterwards.
  *
  * Invariant: the placement rules for voters hold afterwards as before. Members of a group (`replica:…`) are never
  * chosen, because their hosts were selected for another purpose. Nor is a member chosen while a free host would spread
- * the voters better: its successor could take that host, and no voter could move there any more. Of the others, the one
+ * the voters better: its own replacement could take that host, and no voter could move there any more. Of the others, the one
  * is chosen that shares the fewest failure domains with the remaining voters; undefined = none may vote.
  */
 export function chooseNonVoterToPromote(

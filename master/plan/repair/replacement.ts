@@ -13,7 +13,8 @@
 import { OpError } from "../../../shared/errors.js";
 import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { MemberFacts, ShardFacts } from "../shard-facts.js";
+import type { MemberFacts } from "../member-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { Wait } from "../waits.js";
 import { whyNoSuccessor } from "./stalled.js";
 
@@ -57,7 +58,7 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
   if (old.lost) return true;
   if (old.condition === "running") return false;
   // The voter runs and its host has no fault, so the leader's own line may be why the leader hears nothing of it.
-  if (old.condition === "unconfirmed" && old.unsound === "behind") return false;
+  if (old.condition === "unconfirmed" && old.eviction === "lagging") return false;
   const { memberSilentMs } = ctx.view.config;
   const timers = ctx.memory.member(shard.shardId, old.replicaId);
   if (!timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term)) return undefined;

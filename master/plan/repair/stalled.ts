@@ -13,7 +13,8 @@ import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import { makesNoProgress } from "../member-condition.js";
-import type { MemberFacts, ShardFacts } from "../shard-facts.js";
+import type { MemberFacts } from "../member-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 
@@ -32,7 +33,7 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
 /** When a member with a trouble has to leave; empty if there is none, or it is leaving already. */
 export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
-    ({ trouble, leaving }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && !leaving,
+    ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
   );
   return isWaitedFor ? [{ kind: "troubleGrace", graceMs: ctx.view.config.timing.downMs }] : NO_WAITS;
 }

@@ -5,7 +5,7 @@
  */
 import type { Operation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { MemberFacts } from "../shard-facts.js";
+import type { MemberFacts } from "../member-facts.js";
 
 export interface OperationEnd {
   readonly state: "done" | "canceled" | "failed";

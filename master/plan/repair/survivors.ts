@@ -17,7 +17,8 @@ import { type Membership, membersOf, type Role } from "../../../shared/types/mem
 import { compareMembership, type ShardRecord } from "../../db/index.js";
 import { CurrentReports } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-facts.js";
+import type { MemberFacts } from "../member-facts.js";
+import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { answeredReplica, isFollowed } from "../verdict.js";
 

@@ -14,7 +14,7 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
 import { growthOf, type HostRecord, type KeyspaceRecord, type ShardSpec, slotsOf } from "../../db/index.js";
-import type { HostState } from "../../detect/index.js";
+import { HOST_STATES } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { whyUnfit } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
@@ -27,8 +27,6 @@ export const AUTO_SPLIT_BYTES = 50_000_000;
 /** Operators are warned from this weight on. `auto` splits earlier, and a split needs consent at nearly twice as much. */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
-/** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
-const NO_OUTAGE: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
 
 export type AutoSplit =
   /** `toward`: the number of shards to which the split is a step. Without it the shard is halved. */
@@ -200,7 +198,7 @@ function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {
   if (!ctx.mayPlan || detector.mode !== "normal") return { kind: "mode", restraint: ctx.restraints[0] };
   for (const { hostId, removed } of ctx.hosts) {
     const state = ctx.host(hostId)?.state ?? "Unknown";
-    if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !NO_OUTAGE.has(state))
+    if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !HOST_STATES[state].allowsBalancing)
       return { kind: "hostAway", hostId, state };
   }
   return ctx.repairsOpen > 0 ? { kind: "repairs" } : undefined;

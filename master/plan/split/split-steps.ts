@@ -21,11 +21,12 @@ import {
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
+import type { MemberFacts } from "../member-facts.js";
 import { fits } from "../placement/placement-rules.js";
 import { advance, commit, finish } from "../repair/host-requests.js";
 import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
-import type { MemberFacts, ShardFacts } from "../shard-facts.js";
+import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { waitsText } from "../wait-text.js";
 import type { SplitPreparation, Wait } from "../waits.js";

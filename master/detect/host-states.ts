@@ -1,0 +1,50 @@
+/**
+ * What each state of a host means for the rules that treat several states alike. A new state does not compile until
+ * every column is decided. Which states may lead is part of master/plan/eligibility.ts.
+ */
+import type { HostState } from "./types.js";
+
+export interface HostStateTraits {
+  /** The host runs its replicas as usual. These states differ only in whether it may get new replicas and leaders. */
+  readonly isServing: boolean;
+  /**
+   * A host with members in this state does not delay balancing or automatic splits: its replicas take part in their
+   * shards, or an operator keeps it out of use on purpose.
+   */
+  readonly allowsBalancing: boolean;
+  /** The state normally ends within seconds, so a placement waits for the host instead of giving up. */
+  readonly isTransient: boolean;
+  /** The host cannot take a replica now, but may come back with its data. A new shard may reserve a voter on it. */
+  readonly mayReturn: boolean;
+  /** The metric `hosts_away` counts the host. */
+  readonly countsAsAway: boolean;
+  /** Entering or leaving the state is recorded in the event log. */
+  readonly raisesEvent: boolean;
+}
+
+const [Y, _] = [true, false];
+
+type Row = readonly [boolean, boolean, boolean, boolean, boolean, boolean];
+
+function traits([isServing, allowsBalancing, isTransient, mayReturn, countsAsAway, raisesEvent]: Row): HostStateTraits {
+  return { isServing, allowsBalancing, isTransient, mayReturn, countsAsAway, raisesEvent };
+}
+
+// biome-ignore format: the columns are aligned
+export const HOST_STATES: Readonly<Record<HostState, HostStateTraits>> = {
+  //                    serving  balancing  transient  may return  away  event
+  Up:           traits([Y,       Y,         _,         _,          _,    _]),
+  Restarted:    traits([Y,       _,         Y,         Y,          _,    _]),
+  Suspect:      traits([Y,       _,         Y,         Y,          _,    _]),
+  Unknown:      traits([_,       _,         Y,         Y,          _,    _]),
+  Disconnected: traits([_,       _,         _,         Y,          Y,    Y]),
+  Down:         traits([_,       _,         _,         Y,          Y,    Y]),
+  Wiped:        traits([_,       _,         _,         _,          Y,    Y]),
+  Refused:      traits([_,       _,         _,         _,          Y,    Y]),
+  Isolated:     traits([_,       _,         _,         _,          Y,    Y]),
+  Cloned:       traits([_,       _,         _,         _,          _,    Y]),
+  Failing:      traits([_,       Y,         _,         _,          _,    Y]),
+  Stopping:     traits([_,       _,         _,         _,          _,    _]),
+  Maintenance:  traits([_,       Y,         _,         _,          _,    _]),
+  Removed:      traits([_,       _,         _,         _,          _,    _]),
+};

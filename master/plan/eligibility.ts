@@ -1,0 +1,143 @@
+/**
+ * Decides whether a member may become the leader of its shard. The answer depends on the purpose of the transfer: an
+ * optional transfer needs a flawless target, while a leader that must leave accepts almost any. The shard's placement rule
+ * for leaders is checked separately.
+ *
+ * docs/internals/masters.md shows the same table, and a test compares the two.
+ */
+import type { HostId } from "../../shared/types/ids.js";
+import type { PlanContext } from "./context.js";
+import { isTooOld } from "./host-levels.js";
+import type { MemberFacts } from "./member-facts.js";
+import type { ShardFacts } from "./shard-facts.js";
+
+export type LeaderPurpose =
+  /** Evens out leaders or load in a calm cluster. */
+  | "balance"
+  /** Gives a host its share after an orderly restart, or spreads the leaders of new shards. */
+  | "return"
+  /** The current leader has to give up the leadership, for example because its host is drained. */
+  | "evacuate"
+  /** An operator or the planner module has named the member. */
+  | "admin"
+  /** The current leader gets no requests over NATS (repair/cut-off-leaders.ts). */
+  | "cutOff";
+
+/** "second" and "last" allow the transfer, but only if there is no better member. */
+export type Eligibility = "yes" | "second" | "last" | "no";
+
+type Row = Readonly<Record<LeaderPurpose, Eligibility>>;
+
+/** If several rows forbid a transfer, the first one is reported to the operator. */
+// biome-ignore format: the columns are aligned
+export const LEADER_ELIGIBILITY = {
+  notLive:        { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  unconfirmed:    { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
+  applyTrouble:   { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  unchecked:      { balance: "no",  return: "no",  evacuate: "last",   admin: "yes", cutOff: "yes" },
+  behind:         { balance: "yes", return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  hostEvacuated:  { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  hostNotUp:      { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  hostRestarted:  { balance: "no",  return: "yes", evacuate: "yes",    admin: "yes", cutOff: "no" },
+  diskFull:       { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
+  hostSlow:       { balance: "no",  return: "no",  evacuate: "last",   admin: "no",  cutOff: "yes" },
+  hostCold:       { balance: "no",  return: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
+  largeSnapshot:  { balance: "yes", return: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
+  hostNotInUse:   { balance: "no",  return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  hostCrashed:    { balance: "yes", return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+} as const satisfies Record<string, Row>;
+
+/** A fact about a member or its host that may speak against its leadership. */
+export type LeaderConcern = keyof typeof LEADER_ELIGIBILITY;
+
+const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
+/** A host counts as recently crashed for this long after its return. */
+const CRASHED_MS = 300_000;
+
+type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
+type CandidateShard = Pick<ShardFacts, "leader">;
+
+/** The first concern about the host that forbids the transfer. Balancing asks this before it looks at any shard. */
+export function hostObstacle(ctx: PlanContext, hostId: HostId, purpose: LeaderPurpose): LeaderConcern | undefined {
+  return CONCERNS.find(
+    (concern) => LEADER_ELIGIBILITY[concern][purpose] === "no" && appliesToHost(ctx, concern, hostId),
+  );
+}
+
+/** The first concern about the member or its host that forbids the transfer; undefined if the member may lead. */
+export function leaderObstacle(
+  ctx: PlanContext,
+  shard: CandidateShard,
+  member: Candidate,
+  purpose: LeaderPurpose,
+): LeaderConcern | undefined {
+  return CONCERNS.find(
+    (concern) => LEADER_ELIGIBILITY[concern][purpose] === "no" && applies(ctx, concern, shard, member),
+  );
+}
+
+/** Ranks the members that may lead, from 0 (no concern) to 3 (both a second and a last choice). */
+export function leaderHandicap(
+  ctx: PlanContext,
+  shard: CandidateShard,
+  member: Candidate,
+  purpose: LeaderPurpose,
+): number {
+  const is = (choice: Eligibility): boolean =>
+    CONCERNS.some((concern) => LEADER_ELIGIBILITY[concern][purpose] === choice && applies(ctx, concern, shard, member));
+  return (is("last") ? 2 : 0) + (is("second") ? 1 : 0);
+}
+
+/** True if the host may be given replicas and leaders that it does not have to take. */
+export function isInUse(ctx: PlanContext, hostId: HostId): boolean {
+  if (ctx.view.db.hosts.get(hostId)?.admitted !== true || ctx.host(hostId)?.state === "Isolated") return false;
+  return !isTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
+}
+
+function applies(ctx: PlanContext, concern: LeaderConcern, { leader }: CandidateShard, member: Candidate): boolean {
+  // Only a leader's report can show that a member is live. Without one, a member that runs is the best there is.
+  const isUnconfirmed = !member.live && leader === undefined && member.condition === "unconfirmed";
+  switch (concern) {
+    case "notLive":
+      return !member.live && !isUnconfirmed;
+    case "unconfirmed":
+      return isUnconfirmed;
+    case "applyTrouble":
+      return member.trouble !== undefined;
+    case "unchecked":
+      return member.unchecked === true;
+    case "behind":
+      return member.progress !== undefined;
+    default:
+      return appliesToHost(ctx, concern, member.hostId);
+  }
+}
+
+function appliesToHost(ctx: PlanContext, concern: LeaderConcern, hostId: HostId): boolean {
+  switch (concern) {
+    case "hostEvacuated":
+      return ctx.evacuationReason(hostId) !== undefined;
+    case "hostNotUp":
+      return ctx.host(hostId)?.state !== "Up" && ctx.host(hostId)?.state !== "Restarted";
+    case "hostRestarted":
+      return ctx.host(hostId)?.state === "Restarted";
+    case "diskFull":
+      return ctx.isDiskFull(hostId);
+    case "hostSlow":
+      return ctx.slow.hosts.has(hostId);
+    case "hostCold":
+      return ctx.isCold(hostId);
+    case "largeSnapshot":
+      return ctx.incomingLarge(hostId) > 0;
+    case "hostNotInUse":
+      return !isInUse(ctx, hostId);
+    case "hostCrashed":
+      return ctx.nowMs - (ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY) < CRASHED_MS;
+    case "notLive":
+    case "unconfirmed":
+    case "applyTrouble":
+    case "unchecked":
+    case "behind":
+      return false;
+  }
+}
