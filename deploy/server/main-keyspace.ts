@@ -8,6 +8,7 @@ import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { operationCall } from "../../shared/objects/operations.js";
+import { counted } from "../../shared/text/count.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appWith, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
@@ -93,7 +94,7 @@ async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Start
   const { wanted } = growthOf(keyspace);
   if (wanted === "auto") return;
   if (wanted !== 0) {
-    warn(`shards is auto, but keyspace ${MAIN} was set to ${wanted} shards: ${changeTo("auto")}`);
+    warn(`shards is auto, but keyspace ${MAIN} was set to ${counted(wanted, "shard")}: ${changeTo("auto")}`);
     return;
   }
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
@@ -110,7 +111,10 @@ function compareShards(keyspace: KeyspaceRecord, shards: number, warn: Starting[
   const { createdShards, wanted } = growthOf(keyspace);
   const { length } = keyspace.ranges;
   if (shards === createdShards || shards === length || shards === wanted) return;
-  const has = length === createdShards ? `keeps the ${length} shards of its first start` : `has ${length} shards`;
+  const has =
+    length === createdShards
+      ? `keeps the ${counted(length, "shard")} of its first start`
+      : `has ${counted(length, "shard")}`;
   warn(`shards is ${shards}, but keyspace ${MAIN} ${has}${shards > length ? `: ${changeTo(shards)}` : ""}`);
 }
 
@@ -176,7 +180,7 @@ export async function ensureChangeLog({ master, host, warn }: Starting, bound: C
   const failed = (await Promise.allSettled(calls)).filter((result) => result.status === "rejected");
   if (failed.length === 0) return;
   warn(
-    `the change log of ${failed.length} shards of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
+    `the change log of ${counted(failed.length, "shard")} of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
   );
 }
 
@@ -204,7 +208,9 @@ export function whyIncomplete({ master, host }: Starting): string {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
   if (ranges === undefined) return `keyspace ${MAIN} does not exist`;
   const missing = ranges.filter(({ shardId }) => host.machineOf(shardId) === undefined).length;
-  return missing === 0 ? "" : `${missing} of ${ranges.length} shards of keyspace ${MAIN} do not run`;
+  return missing === 0
+    ? ""
+    : `${missing} of ${counted(ranges.length, "shard")} of keyspace ${MAIN} ${missing === 1 ? "does" : "do"} not run`;
 }
 
 /** Why the host's directory is refused; empty if it is not. */

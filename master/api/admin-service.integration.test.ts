@@ -160,7 +160,7 @@ describe("admin service", () => {
     await assert.rejects(create({ key: "a", name: "two" }), codeIs("DL_ERR_SHARD_EXISTS", /another spec/));
     await assert.rejects(
       create({ key: "a", count: 2 }),
-      codeIs("DL_ERR_SHARD_EXISTS", /was used for 1 shards, now for 2/),
+      codeIs("DL_ERR_SHARD_EXISTS", /was used for 1 shard, now for 2/),
     );
     await assert.rejects(() => d.call(MASTER_SERVICE.getShard, { shardId: 9 }), codeIs("DL_ERR_SHARD_NOT_FOUND"));
     await d.allHealthy();

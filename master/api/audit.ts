@@ -1,5 +1,6 @@
 /** The reason and the author of a command, which are recorded with every change. */
 import { invalid } from "../../shared/input/arguments.js";
+import { counted } from "../../shared/text/count.js";
 
 const REASON_MAX = 300;
 const BY_MAX = 100;
@@ -32,5 +33,5 @@ export function listed(
 ): string {
   const texts = reasons.slice(0, 5).map(({ shardId, text }) => `shard ${shardId}: ${text}`);
   const rest = reasons.length > texts.length ? `; and ${reasons.length - texts.length} more` : "";
-  return `${reasons.length} ${noun}${reasons.length === 1 ? "" : "s"} (${texts.join("; ")}${rest})`;
+  return `${counted(reasons.length, noun)} (${texts.join("; ")}${rest})`;
 }

@@ -8,6 +8,7 @@ import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/ind
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
+import { counted } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
@@ -183,7 +184,7 @@ function membersProblem(members: ShardDefaults): string | undefined {
   if (voters < 1 || voters > VOTERS_MAX) return `voters is ${voters}, expected 1 to ${VOTERS_MAX}`;
   if (nonVotings > NON_VOTINGS_MAX) return `non_votings is ${nonVotings}, expected 0 to ${NON_VOTINGS_MAX}`;
   const most = Math.min(WITNESSES_MAX, voters - 1);
-  if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${voters} voters`;
+  if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${counted(voters, "voter")}`;
   return rulesProblem(members);
 }
 
@@ -193,7 +194,7 @@ export function quorumAdvice({ voters, witnesses }: Pick<ShardSpec, "voters" | "
   if (votes % 2 === 1) return [];
   const survived = votes / 2 - 1;
   const now = survived === 0 ? "when either fails the shard stops" : `${survived} may fail, as with ${votes - 1}`;
-  return [`${votes} members vote: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
+  return [`${counted(votes, "member votes", "members vote")}: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
 }
 
 /** Settings that are missing (0 in the message) get the master's defaults. */
@@ -224,7 +225,7 @@ function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequ
     if (!db.clientKeys.has(keyOf(key, 1, count))) continue;
     throw new OpError(
       "DL_ERR_SHARD_EXISTS",
-      `key ${key} was used for ${count} shards, now for ${shardRequests.length}`,
+      `key ${key} was used for ${counted(count, "shard")}, now for ${shardRequests.length}`,
     );
   }
 }

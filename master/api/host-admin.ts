@@ -8,6 +8,7 @@ import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
 import type { Sliced } from "../../shared/scheduling/sliced.js";
+import { counted } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -149,11 +150,12 @@ function isDraining(host: HostRecord): boolean {
 }
 
 function drainLines({ members, arrivals, crowded, blocked, delayed }: DrainForecast): string[] {
-  const lines = [`${members} members leave, ${blocked.length} of them cannot`];
+  const lines = [`${counted(members, "member leaves", "members leave")}, ${blocked.length} of them cannot`];
   for (const [hostId, { replicas, bytes }] of [...arrivals].sort((a, b) => b[1].replicas - a[1].replicas)) {
     lines.push(`${hostId} takes ${replicas}, about ${Math.ceil(bytes / 1_000_000)} MB`);
   }
-  if (crowded.length > 0) lines.push(`${crowded.length} shards are spread worse afterwards: ${short(crowded)}`);
+  if (crowded.length > 0)
+    lines.push(`${counted(crowded.length, "shard is", "shards are")} spread worse afterwards: ${short(crowded)}`);
   for (const { shardId, text } of blocked.slice(0, LINES_MAX)) lines.push(`shard ${shardId} stays: ${text}`);
   for (const { shardId, text } of delayed.slice(0, LINES_MAX)) lines.push(`shard ${shardId} leaves later: ${text}`);
   return lines;
@@ -180,9 +182,13 @@ function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts:
     const members = view.db.placedCounts.get(hostId) ?? 0;
     const seen = view.detector.hosts.get(hostId);
     const heard = seen?.fresh === true || seen?.apiProbe?.kind === "answered";
-    plan.push(`${hostId} is removed permanently${members === 0 ? "" : `; ${members} members on it count as lost`}`);
+    plan.push(
+      `${hostId} is removed permanently${members === 0 ? "" : `; ${counted(members, "member on it counts", "members on it count")} as lost`}`,
+    );
     if (members === 0) continue;
-    against.push(`${members} members are on ${hostId}${heard ? ", which is running: drain it first" : ""}`);
+    against.push(
+      `${counted(members, "member is", "members are")} on ${hostId}${heard ? ", which is running: drain it first" : ""}`,
+    );
   }
   const lost = yield* forecastAbsence(
     view,

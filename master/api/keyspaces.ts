@@ -8,6 +8,7 @@ import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import { firstSlotOf, SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { errorText, hasReason, isOpError, OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
+import { counted } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
@@ -84,7 +85,9 @@ export async function createKeyspace(
   if (!known && request.shardIds.length === 0) {
     const hostIds = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
-    plan.unshift(`${shardIds.length} shards of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`);
+    plan.unshift(
+      `${counted(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
+    );
   }
   if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
   if (!known && isAuto) plan.push("the masters split its shards when they grow, and when there are more hosts");

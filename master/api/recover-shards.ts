@@ -7,6 +7,7 @@
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
+import { counted } from "../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ShardLoss } from "../plan/index.js";
 import {
@@ -220,7 +221,7 @@ function recoveryText(recoveries: readonly Recovery[], hosts: readonly HostId[])
   const shown = lines.length <= LINES_MAX ? lines : [...lines.slice(0, LINES_MAX), "…"];
   const losing = recoveries.filter(({ loss }) => loss.mayLose).length;
   const known = recoveries.filter(({ loss }) => loss.knownLost > 0).length;
-  const sum = `${recoveries.length} shards continue from one survivor each`;
+  const sum = `${counted(recoveries.length, "shard continues", "shards continue")} from one survivor each`;
   shown.push(`${sum}; acknowledged writes may be lost in ${losing}, and certainly are in ${known}`);
   if (hosts.length > 0) {
     shown.push(`these hosts count as lost from now on: ${hosts.join(", ")}`, STILL_RUNNING);
@@ -233,7 +234,10 @@ function shardLines({ loss, survivor }: Recovery): string[] {
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const { replicaId, hostId, logEnd, commit } = survivor;
   const open = logEnd.index - commit;
-  const counts = open === 0 ? "" : `, of which ${open} were not known to be committed and now count as committed`;
+  const counts =
+    open === 0
+      ? ""
+      : `, of which ${open} ${open === 1 ? "was not known to be committed and now counts" : "were not known to be committed and now count"} as committed`;
   const others = loss.survivors.filter((s) => s !== survivor);
   const lines = [
     `${title}: replica ${replicaId} on ${hostId} continues alone, with entries up to ${logEnd.index}${counts}`,
@@ -244,7 +248,10 @@ function shardLines({ loss, survivor }: Recovery): string[] {
       (m) => `  ${m.runs ? "GIVEN UP, THOUGH IT RUNS" : "excluded"}: replica ${m.replicaId} on ${m.hostId}: ${m.why}`,
     ),
   ];
-  if (knownLost > 0) lines.push(`  LOST: at least ${knownLost} entries that were committed after ${logEnd.index}`);
+  if (knownLost > 0)
+    lines.push(
+      `  LOST: at least ${counted(knownLost, "entry that was", "entries that were")} committed after ${logEnd.index}`,
+    );
   else if (mayLose) lines.push("  MAY BE LOST: writes that only lost members had acknowledged");
   else lines.push("  nothing that was acknowledged is lost: every quorum included a survivor");
   return lines;

@@ -4,6 +4,7 @@
  * adopted from the reports of their members.
  */
 import { OpError } from "../../shared/errors.js";
+import { counted } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { AdoptEntry, HostRecord } from "../db/index.js";
@@ -83,7 +84,7 @@ function linesOf(view: PlanView, adopted: readonly AdoptEntry[]): string[] {
   const silent = silentHosts(view);
   const nowhere = known.filter((shard) => reports.replicasOf(shard.shardId).length === 0);
   const lines = [
-    `shard 0 knows ${known.length} shards, and ${[...db.hosts.values()].length} hosts: ${silent.length} are silent`,
+    `shard 0 knows ${counted(known.length, "shard")}, and ${counted([...db.hosts.values()].length, "host")}: ${counted(silent.length, "is", "are")} silent`,
     ...silent.map(
       (h) => `host ${h.hostId} at ${h.raftAddress} is silent: its replicas will be replaced when it is down`,
     ),

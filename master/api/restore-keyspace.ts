@@ -7,6 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { REPEATED_IDS } from "../../shared/objects/message.js";
 import type { Sliced } from "../../shared/scheduling/sliced.js";
+import { counted } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areFirstSlots,
@@ -160,7 +161,8 @@ function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confi
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
   const voters = confirmed?.voters.size ?? 0;
   const why = voters === 0 ? "its first replica does not lead yet" : stateOfShard(leading, shardId).reason;
-  const waiting = voters >= spec.voters ? "" : `${voters} of ${spec.voters} voters${why === "" ? "" : `: ${why}`}`;
+  const waiting =
+    voters >= spec.voters ? "" : `${voters} of ${counted(spec.voters, "voter")}${why === "" ? "" : `: ${why}`}`;
   const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
   return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
 }

@@ -31,7 +31,7 @@ test("defaults of new shards", async (t) => {
     await masters.setShardDefaults({ voters: 2, witnesses: 1 }, PATIENT);
     assert.deepEqual(await masters.setShardDefaults({ place: changed.place }, { by: "ann", ...PATIENT }), changed);
     const last = (await events("shard.defaults")).at(-1);
-    assert.equal(last?.text, "2 voters, 0 non-voters, 1 witnesses, vary=machine: by ann");
+    assert.equal(last?.text, "2 voters, 0 non-voters, 1 witness, vary=machine: by ann");
   });
 
   await t.test("a repeated key returns its shards although the defaults differ, and records no event", async () => {

@@ -1,6 +1,7 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
 import { INITIAL_DEFAULTS } from "../../shared/client/masters/index.js";
 import { invalid } from "../../shared/input/arguments.js";
+import { counted } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";
@@ -38,5 +39,10 @@ export async function setShardDefaults(
 }
 
 function textOf({ voters, nonVotings, witnesses, placement }: ShardDefaults): string {
-  return [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement].join(", ");
+  return [
+    counted(voters, "voter"),
+    counted(nonVotings, "non-voter"),
+    counted(witnesses, "witness", "witnesses"),
+    ...placement,
+  ].join(", ");
 }

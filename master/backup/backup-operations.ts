@@ -5,6 +5,7 @@
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import { counted } from "../../shared/text/count.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
@@ -209,7 +210,7 @@ export class BackupOperations {
 function textOf({ failed, entries, warnings }: BackupResult): { readonly text: string; readonly isClean?: boolean } {
   const bad = entries.find(({ error }) => error !== "");
   const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
-  const counts = `${entries.length - failed} of ${entries.length} shards`;
+  const counts = `${entries.length - failed} of ${counted(entries.length, "shard")}`;
   return note === undefined ? { text: counts, isClean: true } : { text: `${counts}; ${note}` };
 }
 

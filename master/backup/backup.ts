@@ -14,6 +14,7 @@ import type { ClientAccess } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { counted } from "../../shared/text/count.js";
 import { FEATURES, shardSupports, versionOfLevel } from "../../shared/types/features.js";
 import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import { isRestoring, type MasterView, retirementOf } from "../db/index.js";
@@ -95,7 +96,9 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
   progress.total = 1 + single.size;
   if (single.size < shards.length)
-    warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
+    warnings.push(
+      `${counted(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
+    );
   // A retired shard is saved like any other. It has no objects, and clients that lag still call it.
   const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
   const exported = [entry];

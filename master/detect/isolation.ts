@@ -6,6 +6,8 @@
  * counts as a failure for both ends. So the host with the most failures is judged first, and its failures then no
  * longer count for others.
  */
+
+import { counted } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
 
 /** Connection attempts from one host to another. */
@@ -114,8 +116,8 @@ function reasonOf(hostId: HostId, own: readonly Attempt[], tally: Tally): string
   const { why = "", from } = own.find((attempt) => attempt.failed && attempt.why !== "") ?? {};
   const { called, failedCalled, calls, failedCalls } = tally;
   const sides = [
-    failedCalled === 0 ? "" : `${failedCalled} of ${called} hosts cannot reach it`,
-    failedCalls === 0 ? "" : `it cannot reach ${failedCalls} of ${calls} hosts`,
+    failedCalled === 0 ? "" : `${failedCalled} of ${counted(called, "host cannot", "hosts cannot")} reach it`,
+    failedCalls === 0 ? "" : `it cannot reach ${failedCalls} of ${counted(calls, "host")}`,
   ];
   const said = why === "" ? "" : ` (${from === hostId ? "it" : `host ${from}`} says: ${why})`;
   return `${sides.filter((side) => side !== "").join(", ")}${said}`;

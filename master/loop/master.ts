@@ -11,6 +11,7 @@ import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { Slicer } from "../../shared/scheduling/slicer.js";
+import { counted } from "../../shared/text/count.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
@@ -391,7 +392,7 @@ function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs 
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
   const minutes = STEP_WAIT_MS / 60_000;
   const text = {
-    held: `the clocks of the hosts stepped ${step}; objects follow in ${minutes} minutes unless they return`,
+    held: `the clocks of the hosts stepped ${step}; objects follow in ${counted(minutes, "minute")} unless they return`,
     followed: `the time of objects followed the clocks of the hosts ${step}`,
     returned: `the clocks of the hosts returned from their step of ${step}`,
   }[kind];

@@ -15,6 +15,7 @@ import type { Access, ClientAccess } from "../../shared/access/index.js";
 import { HostClient } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { counted } from "../../shared/text/count.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type MasterView, retirementOf, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
@@ -308,7 +309,7 @@ export class Scrubber {
     const count = (kind: ScrubFinding["verdict"]): number => findings.filter((f) => f.verdict === kind).length;
     const bad = count("diverged") + count("poisoned") + count("damaged");
     const counts = `${equal} equal, ${bad} not, ${count("unchecked")} unchecked`;
-    const text = `${checked} of ${total} shards compared (${by}): ${counts}`;
+    const text = `${checked} of ${counted(total, "shard")} compared (${by}): ${counts}`;
     await this.#tell(bad === 0 ? "info" : "warning", "scrub.ended", 0, text).catch((error: unknown) => {
       this.#options.env.logger.debug({ error: errorText(error) }, "could not record the end of a scrub as an event");
     });

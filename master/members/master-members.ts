@@ -6,6 +6,7 @@
 
 import { OpError } from "../../shared/errors.js";
 import { portAbove } from "../../shared/input/host-port.js";
+import { counted } from "../../shared/text/count.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ReplicaId } from "../../shared/types/ids.js";
@@ -170,7 +171,8 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
     const what = `without master ${replicaId}, ${live.length} of ${rest.length} are reachable, ${quorum} are needed`;
     throw new OpError("DL_ERR_UNSAFE", what);
   }
-  if (rest.length < 3) plan.push(`${rest.length} are left: add others soon, three survive the loss of one`);
+  if (rest.length < 3)
+    plan.push(`${counted(rest.length, "is", "are")} left: add others soon, three survive the loss of one`);
   return { replicaId, needed: true, plan };
 }
 

@@ -3,6 +3,8 @@
  * may return with its data reports, lists its data and has had none of the shard for `forgetMs`, so that no old request
  * can still arrive. If it were removed too early, a returning host would keep data that nothing deletes.
  */
+
+import { counted } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
@@ -36,7 +38,9 @@ export class TombstoneCollector {
   actions(): PlannedAction[] {
     const shardIds = this.#shardIds.slice(0, AT_ONCE);
     if (shardIds.length === 0) return [];
-    return [commit(0, { kind: "forgetShards", shardIds }, `no data is left of ${shardIds.length} deleted shards`)];
+    return [
+      commit(0, { kind: "forgetShards", shardIds }, `no data is left of ${counted(shardIds.length, "deleted shard")}`),
+    ];
   }
 }
 

@@ -1,4 +1,6 @@
 /** Explains the state of a shard in text for operators: its members, and why the planner takes no action. */
+
+import { counted } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { retirementOf } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
@@ -31,7 +33,7 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   const { name, app, voters, nonVotings } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
-  const lines = [`${title} of app ${app}: ${state}, wanted ${voters} voters, ${nonVotings} non-voting`];
+  const lines = [`${title} of app ${app}: ${state}, wanted ${counted(voters, "voter")}, ${nonVotings} non-voting`];
   const children = retirementOf(view.db, shardId)?.children.map((child) => child.shardId);
   if (children !== undefined)
     lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);

@@ -4,6 +4,7 @@
  * spec. It must use the planner's own rules.
  */
 import type { Sliced } from "../../shared/scheduling/sliced.js";
+import { counted } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
@@ -82,7 +83,7 @@ function whyLater(facts: ShardFacts): string | undefined {
 function whyFixed(facts: ShardFacts): string | undefined {
   if (facts.inconsistent !== "") return facts.inconsistent;
   if (facts.leader === undefined) return "fewer than a quorum of its voters are running";
-  if (facts.margin < 0) return `${facts.margin + facts.quorum} live voters, quorum is ${facts.quorum}`;
+  if (facts.margin < 0) return `${counted(facts.margin + facts.quorum, "live voter")}, quorum is ${facts.quorum}`;
   return undefined;
 }
 
@@ -153,7 +154,8 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
   ] as const;
   for (const [role, has, wanted] of counts) {
     const leaving = role === "nonVoting" ? nonVoterSlots.surplus.length : Math.max(0, has - wanted);
-    if (leaving > 0) lines.push(`${leaving} of ${has} members of role ${role} leave`);
+    if (leaving > 0)
+      lines.push(`${leaving} of ${counted(has, "member")} of role ${role} ${leaving === 1 ? "leaves" : "leave"}`);
     for (let n = has - leaving; n < wanted; n++) {
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
@@ -230,7 +232,7 @@ export function* forecastAbsence(view: PlanView, nowMs: number, hostIds: readonl
     const live = members.filter((m) => m.live && m.role !== "nonVoting");
     const left = live.filter((m) => !away.has(m.hostId)).length;
     if (live.length < quorum || left >= quorum) continue;
-    lost.push({ shardId: shard.shardId, text: `${left} live voters would be left, quorum is ${quorum}` });
+    lost.push({ shardId: shard.shardId, text: `${counted(left, "live voter")} would be left, quorum is ${quorum}` });
   }
   return lost;
 }

@@ -2,6 +2,8 @@
  * The sentences for the waits of waits.ts. They are for views, events, refusals of admin requests and notes in the history
  * of an operation. No rule of the planner depends on them.
  */
+
+import { counted } from "../../shared/text/count.js";
 import { durationText, spanText } from "../../shared/text/duration.js";
 import { copyLeftMs, copyText } from "../../shared/text/size-text.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
@@ -77,7 +79,7 @@ const WAITS: Texts<Wait> = {
       leftMs === undefined
         ? "an estimate follows when the first repair has finished"
         : `at the recent pace all are done in about ${roughly(leftMs)}`;
-    return `${count === 1 ? "1 repair waits" : `${count} repairs wait`} for ${what}; ${time}`;
+    return `${counted(count, "repair waits", "repairs wait")} for ${what}; ${time}`;
   },
   missingShards: ({ keyspace, shortage }) => `keyspace ${keyspace} lacks shards: ${shortageText(shortage)}`,
   growth: ({ keyspace, reason, obstacle }) =>
@@ -120,7 +122,7 @@ const WAITS: Texts<Wait> = {
   crashesFollow: ({ hostIds }) =>
     `the shard seems to crash its hosts (${namesOf(hostIds)}), so it gets no new replica until they are steady: read their logs and correct the app, or use shard move`,
   retryDelay: ({ operationId, reason }) => `trying again later, operation ${operationId} failed: ${reason}`,
-  repairLimit: ({ max }) => `waits: ${max} repairs are in progress`,
+  repairLimit: ({ max }) => `waits: ${counted(max, "repair is", "repairs are")} in progress`,
   noHost: ({ rejected }) => {
     const list = rejected.map(({ obstacle, hosts }) => `${hosts} ${hostObstacleText(obstacle)}`).sort();
     return `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
@@ -208,7 +210,7 @@ function roughly(ms: number): string {
 }
 
 export function shortageText({ placed, voters, waits }: HostShortage): string {
-  return `${placed} of ${voters} voters placed; ${waitsText(waits)}`;
+  return `${placed} of ${counted(voters, "voter")} placed; ${waitsText(waits)}`;
 }
 
 /** Follows a number of hosts. */
@@ -235,10 +237,11 @@ const guardText = renderer<GuardObstacle>({
   noLeader: NO_LEADER.membership,
   noLiveVoter: "no live voter would be left",
   lastVoter: "the last voter cannot be removed",
-  noQuorum: ({ live, quorum }) => `${live} live voters, quorum is ${quorum}`,
+  noQuorum: ({ live, quorum }) => `${counted(live, "live voter")}, quorum is ${quorum}`,
   notLive: ({ replicaId }) => `replica ${replicaId} is down or has not caught up`,
   votes: ({ replicaId }) => `replica ${replicaId} already votes`,
-  noQuorumAfter: ({ live, voters, quorum }) => `afterwards ${live} live voters of ${voters}, quorum ${quorum}`,
+  noQuorumAfter: ({ live, voters, quorum }) =>
+    `afterwards ${counted(live, "live voter")} of ${voters}, quorum ${quorum}`,
 });
 
 const initialText = renderer<InitialState>({
@@ -318,7 +321,7 @@ export const moveObstacleText = renderer<MoveObstacle>({
   lowRoom: "its disk or heap is nearly full, or would be",
   moveLimit: MOVE_LIMIT,
   lostVoter: ({ replicaId, hostId }) => `replica ${replicaId} on ${hostId} is lost, and is replaced first`,
-  voterCount: ({ voters, wanted }) => `the shard has ${voters} of ${wanted} voters, and is repaired first`,
+  voterCount: ({ voters, wanted }) => `the shard has ${voters} of ${counted(wanted, "voter")}, and is repaired first`,
   taken: ({ hostId }) => `${hostId} holds a replica of the shard, or data of a former one`,
   noSlot: ({ hostId }) => `no placement rule allows it on ${hostId}`,
   unfit: ({ hostId, obstacle }) => `${hostId} is ${hostObstacleText(obstacle)}`,
@@ -339,7 +342,8 @@ export const leadObstacleText = renderer<LeadObstacle>({
 });
 
 const moduleStepText = renderer<ModuleStep>({
-  count: ({ wanted, role, members }) => `${wanted} ${role}: the shard has ${members}`,
+  count: ({ wanted, role, members }) =>
+    `${counted(wanted, role, role === "witness" ? "witnesses" : `${role}s`)}: the shard has ${members}`,
   move: ({ hostId, obstacle }) => `a replica on ${hostId}: ${moveObstacleText(obstacle)}`,
   lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leadObstacleText(obstacle)}`,
 });

@@ -3,6 +3,7 @@
  * comes with its reason.
  */
 
+import { counted } from "../../shared/text/count.js";
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
@@ -19,6 +20,7 @@ import {
   levelNote,
   type Plan,
   type PlanView,
+  retiredCounts,
   waitsText,
 } from "../plan/index.js";
 import { hostFaults } from "./host-notes.js";
@@ -109,7 +111,7 @@ function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, fin
   const problems = bad === 0 ? "no damage or differences reported" : `${bad} with damaged or differing replicas`;
   const rest = checked - equal - bad;
   const when = running ? "in progress" : `ended ${new Date(endedAtMs).toISOString()}`;
-  return `${checked} of ${total} shards processed, ${problems}${rest > 0 ? `, ${rest} not fully compared` : ""}; ${when}`;
+  return `${checked} of ${counted(total, "shard")} processed, ${problems}${rest > 0 ? `, ${rest} not fully compared` : ""}; ${when}`;
 }
 
 /** The mode of the masters in one word, with the reason if it is not "running". */
@@ -155,7 +157,10 @@ export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
     if (why !== undefined) return `slow, so its leaders are moved away: ${why}`;
     return badTargets.has(hostId) ? `avoided, because a copy to it has failed: ${badTargets.get(hostId)}` : "";
   };
-  return hosts.map((host) => hostOf(view, view.db.hosts.get(host.hostId) ?? host, noteOf(host)));
+  const retired = retiredCounts(view.db, new CurrentReports(view)).leaders;
+  return hosts.map((host) =>
+    hostOf(view, view.db.hosts.get(host.hostId) ?? host, noteOf(host), retired.get(host.hostId) ?? 0),
+  );
 }
 
 /** Estimated from the speed so far. */
@@ -174,13 +179,18 @@ function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLo
   return { ...load, replicas: members, leaders: 0, writesPerSecond: 0 };
 }
 
-function hostOf(view: PlanView, record: HostRecord, note: string) {
+/** The leader of a retired shard only forwards calls. Balancing does not count it, so the list would look uneven. */
+function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
+  return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
+}
+
+function hostOf(view: PlanView, record: HostRecord, note: string, retiredLeaders: number) {
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = record;
   const seen = view.detector.hosts.get(hostId);
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
   const members = view.db.placedCounts.get(hostId) ?? 0;
   const isCurrent = new CurrentReports(view).has(hostId);
-  const load = reported === undefined || isCurrent ? reported : silentLoad(reported, members);
+  const load = reported && (isCurrent ? withoutRetired(reported, retiredLeaders) : silentLoad(reported, members));
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const reasons = [
     seen?.reason ?? "no report since this master began listening",

@@ -16,6 +16,7 @@ import {
 } from "../../../nodehost/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { parseHostPort, splitList } from "../../../shared/input/host-port.js";
+import { counted } from "../../../shared/text/count.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
 import { EXIT } from "../common/failure.js";
@@ -105,8 +106,10 @@ function shrinkText(report: ShrinkReport): string[] {
     `shard ${shardId}: replica ${replicaId} on host ${hostId} ${done ? "is" : "would be"} the only member`,
     `  members before: ${membersText(before)} (lineage ${before.lineage}, membership ${before.configChangeIndex})`,
     `  removed permanently: ${gone.join(", ")}; if they come back they fence themselves as soon as they meet a member`,
-    `  its log ends at index ${lastIndex}, term ${lastTerm}; the ${uncommittedEntries} entries after index ${commit}`,
-    "  were not known to be committed, and now count as committed",
+    `  its log ends at index ${lastIndex}, term ${lastTerm}; the ${counted(uncommittedEntries, "entry", "entries")} after index ${commit}`,
+    uncommittedEntries === 1
+      ? "  was not known to be committed, and now counts as committed"
+      : "  were not known to be committed, and now count as committed",
     "  writes acknowledged without this replica are lost: first compare the last term and index of all survivors",
     done ? "start its host; masters then add the missing replicas" : "nothing was changed: run it again with --yes",
   ];

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { addressesOf } from "../../../shared/config/index.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
@@ -70,7 +71,7 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
   const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
   const plan = [
     `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are removed permanently`,
-    `its log ends at index ${lastIndex}, term ${lastTerm}; the ${uncommittedEntries} entries after index ${commit} now count as committed`,
+    `its log ends at index ${lastIndex}, term ${lastTerm}; the ${counted(uncommittedEntries, "entry", "entries")} after index ${commit} now ${uncommittedEntries === 1 ? "counts" : "count"} as committed`,
   ];
   await tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);

@@ -146,7 +146,7 @@ test("host drain --wait succeeds if the empty host is removed before the command
       said += text;
     });
   }
-  await eventually("the command waits", () => said.includes("0 of 1 members have left"));
+  await eventually("the command waits", () => said.includes("0 of 1 member has left"));
   child.kill("SIGSTOP");
   await masters.resumeScheduler();
   await masters.waitForDrain([hostId], { timeoutMs: HANG_MS });

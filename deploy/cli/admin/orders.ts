@@ -5,6 +5,7 @@
 
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { counted } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
@@ -132,7 +133,7 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
     shown = left;
     const time = remainingMs === 0 ? "" : `, about ${ageText(remainingMs)} more`;
     if (output.json) output.object({ event: "progress", left, from, remainingMs });
-    else output.line(`${from - left} of ${from} members have left${time}`);
+    else output.line(`${from - left} of ${counted(from, "member has", "members have")} left${time}`);
   };
   await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
 }
@@ -264,8 +265,7 @@ export async function changeShard(
   const changed = await admin.changeShards({ named, app, place }, change);
   const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
   if (output.json) output.object({ fields, dryRun, shards: changed });
-  else
-    await tell(output, { dryRun, plan: [...lines, `${changed.length} ${changed.length === 1 ? "shard" : "shards"}`] });
+  else await tell(output, { dryRun, plan: [...lines, counted(changed.length, "shard")] });
 }
 
 export async function adoptShard({ output, admin }: Call, word: string, flags: AdoptFlags): Promise<void> {

@@ -12,6 +12,7 @@ import type { RecoveryPlan } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
@@ -107,7 +108,10 @@ export async function untilWhole({ output, admin }: Call, shardIds: ReadonlySet<
   for (;;) {
     const shards = await admin.shards({ unhealthy: true });
     const left = shards.filter((s) => shardIds.has(s.shardId)).length;
-    if (left !== shown) output.note(`${shardIds.size - left} of ${shardIds.size} shards have all their replicas`);
+    if (left !== shown)
+      output.note(
+        `${shardIds.size - left} of ${counted(shardIds.size, "shard has", "shards have")} all their replicas`,
+      );
     if (left === 0) return;
     shown = left;
     await sleep(POLL_MS);

@@ -1,6 +1,7 @@
 /** `shard scrub`: starts a comparison of replica states and waits for its result. */
 import type { ScrubResult } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { UNTIL_DONE } from "../common/output.js";
@@ -20,7 +21,7 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
     ...audit(flags),
     ...UNTIL_DONE,
     onProgress({ checked, total }) {
-      if (checked !== shown && !output.json) output.line(`${checked} of ${total} shards processed`);
+      if (checked !== shown && !output.json) output.line(`${checked} of ${counted(total, "shard")} processed`);
       shown = checked;
     },
   });
@@ -46,9 +47,12 @@ export function scrubSummary({
   const rest = total - equal - bad;
   const parts = [
     !whole && "the scrub was interrupted",
-    bad === 0 ? "no damage or differences reported" : `${bad} of ${total} shards have damaged or differing replicas`,
-    equal > 0 && `${equal} of ${total} shards are equal on all replicas`,
-    rest > 0 && `${rest} of ${total} shards were not fully compared${whole ? " (see above)" : ""}`,
+    bad === 0
+      ? "no damage or differences reported"
+      : `${bad} of ${counted(total, "shard has", "shards have")} damaged or differing replicas`,
+    equal > 0 && `${equal} of ${counted(total, "shard is", "shards are")} equal on all replicas`,
+    rest > 0 &&
+      `${rest} of ${counted(total, "shard was", "shards were")} not fully compared${whole ? " (see above)" : ""}`,
   ];
   return parts.filter(Boolean).join("; ");
 }

@@ -3,6 +3,7 @@
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
+import { counted } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
@@ -78,7 +79,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
 
 function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][number]): void {
   const { name, shards, shardsReported, objects, problems } = keyspace;
-  const gap = shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${shards} shards` : "";
+  const gap =
+    shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${counted(shards, "shard")}` : "";
   output.line(`objects    ${objects} in keyspace ${name}${gap}`);
   for (const problem of problems) output.line(`           ${output.paint("yellow", escaped(problem))}`);
   if (problems.length > 0)
@@ -157,7 +159,7 @@ function wantedText(h: HostWanted): string {
   if (h.wanted !== "draining") return h.wanted === "none" ? "" : h.wanted;
   if (h.members === 0) return "drained, may be removed";
   const time = h.drainRemainingMs === 0 ? "" : `, about ${ageText(h.drainRemainingMs)} more`;
-  return `draining, ${h.members} of ${h.drainedFrom} members left${time}`;
+  return `draining, ${h.members} of ${counted(h.drainedFrom, "member")} left${time}`;
 }
 
 export interface OperationFlags {
@@ -279,7 +281,9 @@ export async function showPlan(output: Output, admin: MasterClient, flags: PlanF
   await output.learnNames(plan);
   const { actions, notDone, shards, healthyShards } = plan;
   for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
-  output.line(`${healthyShards} shards are healthy, ${shards.length} have problems or changes in progress`);
+  output.line(
+    `${counted(healthyShards, "shard is", "shards are")} healthy, ${counted(shards.length, "has", "have")} problems or changes in progress`,
+  );
   if (shards.length > 0) {
     output.line("");
     output.table(

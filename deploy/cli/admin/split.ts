@@ -1,5 +1,6 @@
 /** `shard split`, and what `keyspace` shows of splits and waits for. */
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
+import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { UNTIL_DONE } from "../common/output.js";
 import { Waiting } from "../common/waiting.js";
@@ -29,7 +30,7 @@ export async function splitShard(
 export async function untilGrown({ output, admin }: Pick<Call, "output" | "admin">, name: string) {
   const waiting = new Waiting(output);
   const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
-    if (growth !== undefined) waiting.progress(`${shards.length} shards; ${growth}`);
+    if (growth !== undefined) waiting.progress(`${counted(shards.length, "shard")}; ${growth}`);
   };
   // The splits go on under the next leading master.
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
@@ -38,7 +39,9 @@ export async function untilGrown({ output, admin }: Pick<Call, "output" | "admin
 export function growthLines({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
   return [
     ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),
-    ...(typeof wantedShards === "number" && wantedShards > shards.length ? [`it grows to ${wantedShards} shards`] : []),
+    ...(typeof wantedShards === "number" && wantedShards > shards.length
+      ? [`it grows to ${counted(wantedShards, "shard")}`]
+      : []),
     ...(growth === undefined ? [] : [growth]),
     ...(retiredShards === undefined ? [] : [`retired by splits: shards ${retiredShards.join(", ")}`]),
   ];

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import * as path from "node:path";
 import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -41,14 +42,16 @@ export async function waitForBackup({ output, admin }: Call, id: string): Promis
 
 function progressOn(output: Output): (progress: Pick<BackupProgress, "id" | "done" | "total">) => void {
   const waiting = new Waiting(output);
-  return ({ id, done, total }) => waiting.progress(`backup ${id}: ${done} of ${total} shards`);
+  return ({ id, done, total }) => waiting.progress(`backup ${id}: ${done} of ${counted(total, "shard")}`);
 }
 
 function report(output: Output, { id, directory, entries, failed, pruned, warnings }: BackupProgress): number {
   if (output.json) output.object({ id, directory, entries: entries.map(entryJson), failed, pruned, warnings });
   else {
     const saved = entries.length - failed;
-    output.line(escaped(`${saved} of ${entries.length} shards are in ${directory}, and can be restored`));
+    output.line(
+      escaped(`${saved} of ${counted(entries.length, "shard is", "shards are")} in ${directory}, and can be restored`),
+    );
     for (const e of entries) if (e.error) output.line(output.paint("red", escaped(`shard ${e.shardId}: ${e.error}`)));
     for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
     for (const run of pruned) output.line(`removed ${run}`);

@@ -13,6 +13,7 @@ import type { CopyOrder, CopyShard } from "../../../shared/client/masters/master
 import { firstSlotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { REPEATED_IDS } from "../../../shared/objects/message.js";
+import { counted } from "../../../shared/text/count.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appWith, storageOf } from "../../../shared/types/storage.js";
@@ -188,7 +189,7 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
     const lacking = shards.filter(({ shardId, hasData }) => !hasData && !sent.has(shardId));
     for (const [at, shard] of lacking.entries()) {
       waiting.progress(
-        `${copy.order.name}: ${shards.length - lacking.length + at} of ${shards.length} shards are sent`,
+        `${copy.order.name}: ${shards.length - lacking.length + at} of ${counted(shards.length, "shard is", "shards are")} sent`,
       );
       await send(call, copy, shards, shard);
       sent.add(shard.shardId);

@@ -10,6 +10,7 @@ import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_IDS } from "../../../shared/objects/message.js";
+import { counted } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
@@ -122,7 +123,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
     await waiting.pause(reason);
   }
   if (output.json) output.object({ event: "restored", shardIds: [...orders.keys()] });
-  else output.line(`${orders.size} shards are restored, and all shards have their replicas`);
+  else output.line(`${counted(orders.size, "shard is", "shards are")} restored, and all shards have their replicas`);
   return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
 }
 
@@ -133,7 +134,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
   if (lost.length > 0) await admin.acknowledgeLoss(lost, audit(flags));
   if (lost.length < silent.length) {
-    return `${silent.length - lost.length} old hosts to count as lost, after ${ageText(status.downAfterMs)} of silence`;
+    return `${counted(silent.length - lost.length, "old host")} to count as lost, after ${ageText(status.downAfterMs)} of silence`;
   }
   if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
   const { deploymentId, lineage } = status;
@@ -175,7 +176,7 @@ async function settleShards(
   const first = left[problems.indexOf(false)];
   if (first === undefined) throw problems[0];
   const why = notNow.find(({ shardId }) => shardId === first.shardId)?.text ?? first.reason;
-  return `${left.length} shards; shard ${first.shardId} is ${first.state}: ${why}`;
+  return `${counted(left.length, "shard")}; shard ${first.shardId} is ${first.state}: ${why}`;
 }
 
 async function asCopies(restoring: Restoring): Promise<number> {

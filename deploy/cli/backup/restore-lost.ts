@@ -1,5 +1,6 @@
 /** Brings back, under their own ids, shards whose data is lost everywhere. The masters complete what this orders. */
 import { checkNotSplitSince } from "../../../master/backup/index.js";
+import { counted } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 import { Waiting } from "../common/waiting.js";
@@ -53,7 +54,7 @@ export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, 
   const waiting = new Waiting(output);
   const shards = [];
   for (const { shardId, hostId } of looked.shards) {
-    waiting.progress(`${shards.length} of ${looked.shards.length} shards are sent`);
+    waiting.progress(`${shards.length} of ${counted(looked.shards.length, "shard is", "shards are")} sent`);
     await upload(call, {
       apiAddress: hosts.find((host) => host.hostId === hostId)?.apiAddress ?? "",
       description: (await backup.verify(shardId)).description,

@@ -2,6 +2,7 @@
 import { isRestoring } from "../../../master/db/index.js";
 import { readStoredWork } from "../../../nodehost/backups.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
+import { counted } from "../../../shared/text/count.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
@@ -27,7 +28,7 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   const waiting = new Waiting(output);
   let bytes = 0;
   for (const [at, shardId] of shardIds.entries()) {
-    waiting.progress(`${at} of ${shardIds.length} shards are read`);
+    waiting.progress(`${at} of ${counted(shardIds.length, "shard is", "shards are")} read`);
     bytes += (await verifyShard(backup, shardId).catch(note)) ?? 0;
   }
   const keyspaces = [...(masters?.keyspaces.values() ?? [])].flatMap(({ name, spec, ranges }) => {
@@ -51,7 +52,7 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
     for (const warning of warnings) output.line(output.paint("yellow", escaped(`warning: ${warning}`)));
     for (const problem of problems) output.line(output.paint("red", escaped(problem)));
     if (problems.size === 0)
-      output.line(escaped(`${directory} is complete: ${shardIds.length} shards, ${bytes} bytes`));
+      output.line(escaped(`${directory} is complete: ${counted(shardIds.length, "shard")}, ${bytes} bytes`));
   }
   if (problems.size === 0) return;
   const more = problems.size > NAMED_MAX ? `; and ${problems.size - NAMED_MAX} more` : "";

@@ -13,6 +13,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/input/host-port.js";
+import { counted } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
@@ -66,7 +67,7 @@ export async function giveOrder(
   const [first] = masters;
   if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
     const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${masters.length} machines, ${expected}`);
+    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${counted(masters.length, "machine")}, ${expected}`);
   }
   checkMachines(masters);
   const beforeMove = async (deploymentId: number): Promise<void> => {

@@ -1,7 +1,7 @@
 /** Tests when a deployment counts as surviving the loss of a machine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Facts, progressOf } from "./progress.js";
+import { type Facts, progressOf, progressText } from "./progress.js";
 
 const LISTED = ["a:7400", "b:7400", "C:7400"];
 const host = (hostId: string, machine: string, state = "up") => ({
@@ -60,4 +60,8 @@ test("masters count when they vote and answer, and a keyspace when it has all it
   assert.match(waits({ masters: masters.slice(0, 1) }, []), /3 masters are needed/);
   const unborn = { firstSlot: 0, lastSlot: 9, shardId: 0, state: "creating", reason: "no host" };
   assert.equal(waits({ keyspaces: [{ name: "main", shards: [unborn] }] }), "keyspace main lacks a shard: no host");
+});
+
+test("the summary uses the singular for one shard", () => {
+  assert.match(progressText(progressOf(LISTED, WHOLE)), /; 3 of 3 masters vote, 1 of 1 shard is safe$/);
 });

@@ -9,6 +9,7 @@ import type {
   ManagedShard,
   MasterClient,
 } from "../../../shared/client/index.js";
+import { counted } from "../../../shared/text/count.js";
 import { machineOf, VOTERS } from "./machines.js";
 
 type Host = Pick<ManagedHost, "hostId" | "state" | "raftAddress" | "labels">;
@@ -60,7 +61,7 @@ export function progressOf(listed: readonly string[], facts: Facts): Progress {
     shards.filter(({ shardId }) => shardId === 0).map(({ reason }) => `keyspace ${name} lacks a shard: ${reason}`),
   );
   const shards = [...missing, ...unsafe];
-  const more = shards.length > SHARDS_SHOWN ? [`${shards.length - SHARDS_SHOWN} more shards`] : [];
+  const more = shards.length > SHARDS_SHOWN ? [counted(shards.length - SHARDS_SHOWN, "more shard")] : [];
   const lacking = [...(voting < wanted ? whyFewMasters(listed, facts) : []), ...shards.slice(0, SHARDS_SHOWN), ...more];
   const absent = absentMachines(listed, facts.hosts).map((machine) => `no host is up on machine ${machine}`);
   return {
@@ -79,7 +80,9 @@ function whyFewMasters(listed: readonly string[], { masters, replacement = "" }:
     else if (role !== "voter") reasons.push(`master ${raftAddress} is catching up`);
   }
   if (replacement !== "") reasons.push(replacement);
-  return reasons.length > 0 ? reasons : [`${VOTERS} masters are needed, and there are only ${masters.length}`];
+  return reasons.length > 0
+    ? reasons
+    : [`${VOTERS} masters are needed, and there ${masters.length === 1 ? "is" : "are"} only ${masters.length}`];
 }
 
 function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | undefined {
@@ -93,11 +96,11 @@ function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | und
   if (shard.state !== "healthy") return `${name} is ${shard.state}: ${shard.reason.split("\n")[0]}`;
   if (machines.length === 0) return `${name} has no voter that runs`;
   if (vital === undefined) return undefined;
-  return `${name} needs machine ${vital}: ${machines.length} of ${shard.voters} voters run, on ${machines.join(", ")}`;
+  return `${name} needs machine ${vital}: ${machines.length} of ${counted(shard.voters, "voter runs", "voters run")}, on ${machines.join(", ")}`;
 }
 
 /** One line for people. */
 export function progressText({ complete, masters, shards }: Progress): string {
-  const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${shards.total} shards are safe`;
+  const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${counted(shards.total, "shard is", "shards are")} safe`;
   return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;
 }

@@ -1,5 +1,6 @@
 /** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { counted } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
@@ -66,7 +67,9 @@ function changeLogLines(shards: readonly ObjectShardStatus[]): string[] {
   const logs = shards.flatMap(({ changeLog }) => changeLog ?? []);
   if (logs.length === 0) return [];
   if (logs.length < shards.length)
-    return [`change log: only in ${logs.length} of ${shards.length} shards; repeat keyspace change with --change-log`];
+    return [
+      `change log: only in ${logs.length} of ${counted(shards.length, "shard")}; repeat keyspace change with --change-log`,
+    ];
   const fullest = logs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
   const since = new Date(Math.max(...logs.map(({ sinceMs }) => sinceMs))).toISOString();
   return [
@@ -84,14 +87,14 @@ function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): s
 export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
   const rows = sum(shards.map((shard) => shard.rows ?? 0));
-  const lines = rows > 0 ? [`collections have ${rows} rows`] : [];
+  const lines = rows > 0 ? [`collections have ${counted(rows, "row")}`] : [];
   const timers = sum(shards.map((shard) => shard.timers ?? 0));
   const effects = sum(shards.map((shard) => shard.effects ?? 0));
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
   const held = sum(shards.map((shard) => shard.heldObjects ?? 0));
   if (held > 0) {
     lines.push(
-      `an import holds back the timers, alarms and expiries of ${held} objects: if it was interrupted, run it again`,
+      `an import holds back the timers, alarms and expiries of ${counted(held, "object")}: if it was interrupted, run it again`,
     );
   }
   const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
@@ -118,7 +121,7 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
       const own = failing.filter((index) => index.name === name);
       const failed = sum(own.map((index) => index.failed ?? 0));
       lines.push(
-        `  ${name} has left out ${failed} objects whose values could not be calculated, first ${own[0]?.error}`,
+        `  ${name} has left out ${counted(failed, "object")} whose values could not be calculated, first ${own[0]?.error}`,
       );
     }
   }

@@ -51,3 +51,10 @@ test("config print refuses the same schedules as a master", async () => {
   await assert.rejects(print({ backupSchedule: "0 25 * * *" }), { message: /backupSchedule/ });
   await assert.rejects(print({ balanceWindow: "nightly" }), { message: /balanceWindow/ });
 });
+
+test("init counts a single master in the singular", async (t) => {
+  const output = new Recorded(false);
+  const line = t.mock.method(output, "line", () => {});
+  runInit(output, { masters: "7400", nats: "nats://127.0.0.1:4222" }, join(await tempDir(), "drumline.yaml"));
+  assert.match(line.mock.calls[0]?.arguments[0] ?? "", /, 1 master \(/);
+});

@@ -10,6 +10,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { splitList } from "../../../shared/input/host-port.js";
+import { counted } from "../../../shared/text/count.js";
 import { DEFAULT_CONFIG_FILE } from "../common/config-file.js";
 import type { Output } from "../common/output.js";
 
@@ -42,7 +43,10 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
   const shown = { ...init, nats: init.nats.map((url) => JSON.parse(shownValue("nats", url)) as string) };
   const { downAfter } = flags;
   if (output.json) output.object({ path, ...shown, ...(downAfter === undefined ? {} : { downAfter }) });
-  else output.line(`wrote ${path}: deployment ${deploymentId}, ${masters.length} masters (${masters.join(", ")})`);
+  else
+    output.line(
+      `wrote ${path}: deployment ${deploymentId}, ${counted(masters.length, "master")} (${masters.join(", ")})`,
+    );
 }
 
 /** Accepts ports or host:port. Each master uses this port and the two above it. */

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
 import type { RecordBatch } from "../../../shared/client/objects/feed.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
+import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
@@ -90,7 +91,8 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
   const server = httpAddress === undefined ? undefined : await serveMetrics(httpAddress, status);
   if (server !== undefined) note(`metrics are at http://${server.address}/metrics`);
   let changes = 0;
-  const summary = (): string => `archived ${changes} changes; last mark: ${writer.lastMark?.to ?? "none yet"}`;
+  const summary = (): string =>
+    `archived ${counted(changes, "change")}; last mark: ${writer.lastMark?.to ?? "none yet"}`;
   let failure: unknown;
   const finishOldFile = (): void => {
     try {

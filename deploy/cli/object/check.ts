@@ -6,6 +6,7 @@ import { type Finding, Rehearsal, type RehearsalReport } from "../../../nodehost
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import { appWith } from "../../../shared/types/storage.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
 import type { Call } from "../common/call.js";
@@ -124,8 +125,4 @@ function printReport(output: Output, keyspace: string, report: RehearsalReport):
 
 function countsText({ objects, rows, work }: RehearsalReport["checked"]): string {
   return `${counted(objects, "object")}, ${counted(rows, "row")} and ${counted(work, "waiting task")}`;
-}
-
-function counted(count: number, noun: string): string {
-  return `${count} ${count === 1 ? noun : `${noun.replace(/y$/, "ie")}s`}`;
 }

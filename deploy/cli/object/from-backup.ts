@@ -4,6 +4,7 @@ import { readStoredObjects, readStoredWork, type StoredWork } from "../../../nod
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
 import type { Call } from "../common/call.js";
@@ -34,12 +35,12 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   }
   const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
   if (messages > 0 && !force) {
-    const what = `${messages} messages of the backup have not run yet, and the export would lack them`;
+    const what = `${counted(messages, "message of the backup has", "messages of the backup have")} not run yet, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   const effects = [...works.values()].reduce((sum, work) => sum + work.effects, 0);
   if (effects > 0 && !force) {
-    const what = `${effects} effects of the backup have not finished, and the export would lack them`;
+    const what = `${counted(effects, "effect of the backup has", "effects of the backup have")} not finished, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   return (async function* records() {

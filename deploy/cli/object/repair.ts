@@ -3,6 +3,7 @@
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import { isDryRun, orderCode } from "../admin/orders.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
@@ -67,7 +68,10 @@ export async function removeObjects(call: Call, named: Named & { type: string },
   const target = key === undefined ? { type, all: true as const } : { type, key };
   const { objects, tasks } = await withType(call, named, (client) => client.remove(target, { dryRun }));
   if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
-  else call.output.line(`${dryRun ? "would remove" : "removed"} ${objects} objects, and ${tasks} tasks`);
+  else
+    call.output.line(
+      `${dryRun ? "would remove" : "removed"} ${counted(objects, "object")}, and ${counted(tasks, "task")}`,
+    );
   return finish(call, flags);
 }
 

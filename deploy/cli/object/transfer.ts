@@ -9,6 +9,7 @@ import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../..
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { splitList } from "../../../shared/input/host-port.js";
+import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -49,7 +50,7 @@ export async function exportObjects(
   let mark: Mark | undefined;
   const onExported = (): void => {
     exported += 1;
-    progress(() => `exported ${exported} objects so far`);
+    progress(() => `exported ${counted(exported, "object")} so far`);
   };
   async function* linesOf(records: AsyncIterable<ObjectRecord>): AsyncGenerator<string> {
     for await (const record of records) {
@@ -72,11 +73,17 @@ export async function exportObjects(
       }
       const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
       if (messages > 0 && !force) {
-        throw new OpError("DL_ERR_UNSAFE", `${messages} messages have not run yet, and the export would lack them`);
+        throw new OpError(
+          "DL_ERR_UNSAFE",
+          `${counted(messages, "message has", "messages have")} not run yet, and the export would lack them`,
+        );
       }
       const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
       if (effects > 0 && !force) {
-        throw new OpError("DL_ERR_UNSAFE", `${effects} effects have not finished, and the export would lack them`);
+        throw new OpError(
+          "DL_ERR_UNSAFE",
+          `${counted(effects, "effect has", "effects have")} not finished, and the export would lack them`,
+        );
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
       // Older versions refuse the field, and scripts compare exports. So only keyspaces with a change log get it unasked.
@@ -86,7 +93,7 @@ export async function exportObjects(
   }
   if (file === undefined) return;
   if (call.output.json) call.output.object({ keyspace, file, exported, ...(mark && { mark }) });
-  else call.output.line(`exported ${exported} objects of keyspace ${keyspace} to ${file}`);
+  else call.output.line(`exported ${counted(exported, "object")} of keyspace ${keyspace} to ${file}`);
 }
 
 function isArchive(from: string): boolean {
@@ -131,7 +138,7 @@ function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefi
   }
   return [...counts].map(
     ([type, count]) =>
-      `warning: the export has ${count} objects of type ${type}, which the hosts' module does not export; ` +
+      `warning: the export has ${counted(count, "object")} of type ${type}, which the hosts' module does not export; ` +
       "an import needs a module with this type, or --type to leave them out",
   );
 }
@@ -190,8 +197,8 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     : "exist already and were left unchanged (a repeated import needs no --replace; use it only to overwrite them)";
   const parts = [
     dryRun
-      ? `${checked} objects can be imported into keyspace ${keyspace}`
-      : `imported ${imported} objects into keyspace ${keyspace}`,
+      ? `${counted(checked, "object")} can be imported into keyspace ${keyspace}`
+      : `imported ${counted(imported, "object")} into keyspace ${keyspace}`,
     conflicts.length > 0 &&
       `${conflicts.length} no longer have the revision in ifRevision: export and correct them again`,
     skipped > conflicts.length && `${skipped - conflicts.length} ${why}`,

@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
+import { counted } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import { appWith } from "../../../shared/types/storage.js";
@@ -166,7 +167,12 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
     return;
   }
   const { app, voters, nonVotings, witnesses, placement, shards } = keyspace;
-  const members = [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement];
+  const members = [
+    counted(voters, "voter"),
+    counted(nonVotings, "non-voter"),
+    counted(witnesses, "witness", "witnesses"),
+    ...placement,
+  ];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
   if (keyspace.copy !== undefined) output.line(COPY_TEXTS[keyspace.copy] ?? keyspace.copy);
   for (const line of growthLines(keyspace)) output.line(line);
@@ -196,7 +202,7 @@ async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Pro
   await tell(output, result);
   if (flags.wait !== true || result.dryRun) return;
   const keyspace = await untilGrown({ output, admin }, name);
-  if (!output.json) output.line(`keyspace ${name} has ${keyspace.shards.length} shards`);
+  if (!output.json) output.line(`keyspace ${name} has ${counted(keyspace.shards.length, "shard")}`);
 }
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */

@@ -57,13 +57,15 @@ export const shardPage = {
 function wantedText({ app, voters, nonVotings, witnesses, placement, lineage, configChangeIndex }) {
   const others = [
     nonVotings > 0 && `${nonVotings} non-voting`,
-    witnesses > 0 && `${witnesses} witnesses`,
+    witnesses > 0 && `${witnesses} ${witnesses === 1 ? "witness" : "witnesses"}`,
     placement.length > 0 && `rules ${placement.join(" ")}`,
-    lineage > 0 && `membership was forced ${lineage} times`,
+    lineage > 0 && `membership was forced ${plural(lineage, "time")}`,
   ].filter(Boolean);
-  return [`App ${app}, configured for ${voters} voters`, ...others, `membership as of index ${configChangeIndex}`].join(
-    ", ",
-  );
+  return [
+    `App ${app}, configured for ${plural(voters, "voter")}`,
+    ...others,
+    `membership as of index ${configChangeIndex}`,
+  ].join(", ");
 }
 
 const PARTS = [

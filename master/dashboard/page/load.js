@@ -1,7 +1,7 @@
 /** The page about load: curves of the whole deployment, and of its busiest hosts on the same scale. */
 import { CURVES, curve, latest, panel, scaleOf, unusedSteps, without } from "./curves.js";
 import { h } from "./dom.js";
-import { hostLink, number, table } from "./parts.js";
+import { hostLink, plural, table } from "./parts.js";
 
 const TOTALS = {
   writesPerSecond: "Writes per second, all hosts",
@@ -35,7 +35,7 @@ export const loadPage = {
       ),
       h("h2", {}, "Busiest hosts"),
       hostCurves(shown, names),
-      more > 0 && h("p", { class: "quiet" }, `${number(more)} more hosts, all less busy.`),
+      more > 0 && h("p", { class: "quiet" }, `${plural(more, "more host")}, all less busy.`),
       h("p", { class: "quiet" }, "The last hour, or since this master started."),
     ];
   },

@@ -169,7 +169,7 @@ function hostMap({ hosts, more, names }) {
   });
   const hint =
     isSmall && h("p", { class: "quiet" }, "Each cell is a host. The fuller the cell, the more replicas the host has.");
-  const rest = more > 0 && h("p", {}, `${number(more)} more hosts, all healthier than these.`);
+  const rest = more > 0 && h("p", {}, `${plural(more, "more host")}, all healthier than these.`);
   return [h("div", { class: `zones${isSmall ? " small" : ""}` }, zones), hint, rest];
 }
 
@@ -197,7 +197,7 @@ function hostCard(host, names, most) {
     h("strong", {}, names[hostId] ?? hostId.slice(0, 8)),
     levelOf(state) === "ok" ? icon("ok") : statePill(state),
     h("span", {}, plural(members, "replica"), leaders > 0 && `, leads ${number(leaders)}`),
-    bar(members / most, `${members} replicas`),
+    bar(members / most, plural(members, "replica")),
     leaders > 0 && h("span", {}, `${number(writesPerSecond)} writes/s`),
     disk > 0 && h("span", {}, "disk ", free),
     disk > 0 && bar(diskUsedBytes / disk, `disk: ${free}`, diskFreeBytes / disk < 0.1 ? "bad" : ""),
@@ -208,7 +208,7 @@ function hostCard(host, names, most) {
 function hostCell(host, names, most) {
   const { hostId, members, reason } = host;
   const state = shownState(host);
-  const label = `${names[hostId] ?? hostId}: ${state}, ${members} replicas${reason === "" ? "" : `; ${reason}`}`;
+  const label = `${names[hostId] ?? hostId}: ${state}, ${plural(members, "replica")}${reason === "" ? "" : `; ${reason}`}`;
   const height = `${Math.round((members / most) * 100)}%`;
   return h(
     "a",

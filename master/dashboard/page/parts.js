@@ -140,6 +140,7 @@ const STEPS = {
   promote: "promote to voter",
   remove: "remove the old replica",
   addWitness: "add a witness",
+  goOnAlone: "continue with the survivor",
   freeze: "pause the shard",
   createChildren: "create two new shards",
   handOver: "hand over the slots",

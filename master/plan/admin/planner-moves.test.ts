@@ -68,7 +68,7 @@ test("voters, witnesses, non-voters and the leader go where the planner wants th
 test("a strict rule holds at every step, and the number of members stays", () => {
   const world = begun([{ placement: [...OWN.placement, "vary=zone!"] }]);
   assert.match(refused(world, ONE_MOVE), /wants a replica on h4: .*zone that another voter has/);
-  assert.match(refused(world, { shardId: 1, voters: ["h4"] }), /wants 1 voters: the shard has 3/);
+  assert.match(refused(world, { shardId: 1, voters: ["h4"] }), /wants 1 voter: the shard has 3/);
   follow(world, { shardId: 1, voters: ["h6", "h4", "h5"] });
   assert.deepEqual(hostsOf(world), ["h4", "h5", "h6"]);
 });

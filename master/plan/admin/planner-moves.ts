@@ -63,9 +63,9 @@ export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardSta
 /** Lazy, because a step that is taken counts against the limits. */
 function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
-  yield move(ctx, facts, { name: "voters", members: facts.voters, hostIds: wanted.voters, why });
-  yield move(ctx, facts, { name: "witnesses", members: facts.witnesses, hostIds: wanted.witnesses, why });
-  yield move(ctx, facts, { name: "non-voters", members: facts.nonVotings, hostIds: wanted.nonVoters, why });
+  yield move(ctx, facts, { name: "voter", members: facts.voters, hostIds: wanted.voters, why });
+  yield move(ctx, facts, { name: "witness", members: facts.witnesses, hostIds: wanted.witnesses, why });
+  yield move(ctx, facts, { name: "non-voter", members: facts.nonVotings, hostIds: wanted.nonVoters, why });
   if (wanted.leader !== undefined) yield lead(ctx, facts, wanted.leader, why);
 }
 

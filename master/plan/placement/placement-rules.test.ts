@@ -292,7 +292,7 @@ test("the preview of a group of non-voting members names a host that fits its ru
     assert.equal(rulesProblem(spec), undefined, "the group needs no number of non-voters");
     return placeChange(world.view(), shard, spec).lines.join("; ");
   };
-  assert.match(preview("b"), /^1 of 1 members of role nonVoting leave; .* for example on h4$/);
+  assert.match(preview("b"), /^1 of 1 member of role nonVoting leaves; .* for example on h4$/);
   assert.match(preview("c"), /for example on h5$/);
   assert.equal(preview("d"), "no member is added or removed");
   assert.match(preview("e"), /cannot be placed yet: .*without zone=e/);

@@ -15,6 +15,8 @@
  *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
+
+import { counted } from "../../../shared/text/count.js";
 import type { HostRecord, ShardSpec } from "../../db/index.js";
 
 export interface HostFilter {
@@ -182,11 +184,11 @@ export function rulesProblem(spec: Pick<ShardSpec, "voters" | "nonVotings" | "pl
   if (problems.length > 0) return problems[0];
   const { members, groups } = rules;
   if (members !== undefined && members !== spec.voters) {
-    return `a rule requires ${members} members, the shard has ${spec.voters} voters`;
+    return `a rule requires ${counted(members, "member")}, the shard has ${counted(spec.voters, "voter")}`;
   }
   const grouped = groups.reduce((sum, group) => sum + group.count, 0);
   if (groups.length > 0 && spec.nonVotings !== 0 && spec.nonVotings !== grouped) {
-    return `the groups have ${grouped} members, expected ${spec.nonVotings} as non-voting members are wanted`;
+    return `the groups have ${counted(grouped, "member")}, expected ${spec.nonVotings} as non-voting members are wanted`;
   }
   return undefined;
 }

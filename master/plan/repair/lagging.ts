@@ -2,6 +2,8 @@
  * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
  * early. progress.ts decides when such a member is given up.
  */
+
+import { counted } from "../../../shared/text/count.js";
 import { durationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
@@ -20,7 +22,7 @@ export function lagText(ctx: PlanContext, { operation, leader, members }: ShardF
   const forMs = ctx.view.config.timing.disconnectedMs;
   if (ctx.nowMs - member.progress.gainedMs < forMs) return "";
   const what = `the new replica ${member.replicaId} on ${member.hostId} cannot catch up`;
-  const evidence = `it is ${gap} entries behind, and has not gained for ${durationText(forMs)}`;
+  const evidence = `it is ${counted(gap, "entry", "entries")} behind, and has not gained for ${durationText(forMs)}`;
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 

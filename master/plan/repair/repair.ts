@@ -7,6 +7,8 @@
  * data is not copied again. A lost or unreliable voter is replaced by another non-voting member if possible
  * (`chooseNonVoterToPromote`).
  */
+
+import { counted } from "../../../shared/text/count.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../../db/index.js";
@@ -79,7 +81,9 @@ function replaceLostMember(ctx: PlanContext, facts: ShardFacts): Decision | unde
 
 function addMissingVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
-  return actual < wanted ? adding(ctx, facts, { kind: "makeUp", reason: `${actual} of ${wanted} voters` }) : undefined;
+  return actual < wanted
+    ? adding(ctx, facts, { kind: "makeUp", reason: `${actual} of ${counted(wanted, "voter")}` })
+    : undefined;
 }
 
 /** An unhealthy voter goes before one that is only drained, which still serves the shard well. */
@@ -100,7 +104,7 @@ function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): Decision | undef
   const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
   if (actual <= wanted) return undefined;
   const extra = extraVoter(ctx, facts);
-  return extra === undefined ? NOTHING : removing(facts, extra, `${actual} voters, wanted ${wanted}`);
+  return extra === undefined ? NOTHING : removing(facts, extra, `${counted(actual, "voter")}, wanted ${wanted}`);
 }
 
 /**
@@ -115,9 +119,13 @@ function fixWitnesses(ctx: PlanContext, facts: ShardFacts): Decision | undefined
   if (failed !== undefined) return removing(facts, failed, `lost witness ${describe(failed)}`);
   const evicted = ours.find((m) => m.eviction !== undefined);
   const extra = evicted ?? ours.at(-1);
-  if (actual > wanted && extra !== undefined) return removing(facts, extra, `${actual} witnesses, wanted ${wanted}`);
+  if (actual > wanted && extra !== undefined)
+    return removing(facts, extra, `${counted(actual, "witness", "witnesses")}, wanted ${wanted}`);
   if (evicted === undefined && actual >= wanted) return undefined;
-  const reason = evicted === undefined ? `${actual} of ${wanted} witnesses` : `leaving witness ${describe(evicted)}`;
+  const reason =
+    evicted === undefined
+      ? `${actual} of ${counted(wanted, "witness", "witnesses")}`
+      : `leaving witness ${describe(evicted)}`;
   return adding(ctx, facts, { kind: "addWitness", reason, oldMember: evicted });
 }
 
@@ -125,7 +133,7 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): Decision | undefined
   const { missing, wanted } = facts.nonVoterSlots;
   const actual = facts.nonVotings.length;
   const surplus = surplusOf(facts).at(-1);
-  const what = `${actual} non-voting members, wanted ${wanted}`;
+  const what = `${counted(actual, "non-voting member")}, wanted ${wanted}`;
   // A member that fits no slot is removed only after one that fits has been added.
   if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
   if (missing.length === 0) return undefined;

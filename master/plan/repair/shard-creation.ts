@@ -5,6 +5,8 @@
  * A CREATE is fenced with the data set for which the place was chosen, and is never sent for a replica that ran before:
  * an initial member that lost its data must not vote again under its old id.
  */
+
+import { counted } from "../../../shared/text/count.js";
 import type { HostAction } from "../../../shared/types/control.js";
 import type { Operation, ReplicaPlace, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
@@ -21,7 +23,7 @@ type Readiness =
 
 export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): Outcome {
   const leader = ctx.current.leaderOf(shard.shardId);
-  const doing = `operation ${operation.operationId} create: starting ${shard.bootstrap.length} initial members`;
+  const doing = `operation ${operation.operationId} create: starting ${counted(shard.bootstrap.length, "initial member")}`;
   const all = shard.bootstrap.map((place) => ({ place, ...readiness(ctx, shard, place, leader) }));
   const missing = all.filter((m) => m.ready !== "running");
   // These replicas run, but cannot reach the others to elect a leader.

@@ -10,6 +10,8 @@
  *
  * It keeps no memory, so a new leading master decides the same.
  */
+
+import { counted } from "../../../shared/text/count.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
@@ -154,7 +156,7 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
   });
   const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
   const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
-  const reason = `there are ${hosts.length} hosts for ${parts.length} ${parts.length === 1 ? "shard" : "shards"}`;
+  const reason = `there are ${hosts.length} hosts for ${counted(parts.length, "shard")}`;
   // Ranges of equal size differ by one slot.
   const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
   return parts

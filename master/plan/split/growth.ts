@@ -1,5 +1,6 @@
 /** Begins the splits that keyspaces need for their wanted number of shards, one for each keyspace at a time. */
 import { backoffMs } from "../../../shared/backoff.js";
+import { counted } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
 import { growthOf, type KeyspaceRecord, openSplits, slotsOf } from "../../db/index.js";
@@ -94,9 +95,10 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
       return { shardId, pauseMs: expectedPauseMs(load, storageOf(spec.app)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
-  if (longest === undefined) return { obstacle, lines: [`keyspace ${name} stays at ${wanted} shards`], against: "" };
+  if (longest === undefined)
+    return { obstacle, lines: [`keyspace ${name} stays at ${counted(wanted, "shard")}`], against: "" };
   const lines = [
-    `keyspace ${name} grows from ${ranges.length} to ${wanted} shards, by one split at a time`,
+    `keyspace ${name} grows from ${ranges.length} to ${counted(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
   ];
   return { obstacle, lines, against: pauseObjection(longest.shardId, longest.pauseMs) };
@@ -144,7 +146,7 @@ function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | G
 }
 
 function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
-  const reason = `it has ${keyspace.ranges.length} of ${wanted} shards`;
+  const reason = `it has ${keyspace.ranges.length} of ${counted(wanted, "shard")}`;
   return sharesOf(keyspace, wanted).map(({ shardId }) => ({ keyspace, shardId, toward: wanted, reason }));
 }
 

@@ -8,6 +8,7 @@ import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { isApiAddress, splitList } from "../../input/host-port.js";
 import { pick } from "../../pick.js";
+import { counted } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
@@ -308,7 +309,10 @@ export class MasterClient {
       const isOurs = now.startedAtMs === startedAtMs;
       if (now.running && isOurs) {
         await options?.onProgress?.({ checked, total });
-        return { waits: `${checked} of ${total} shards have been compared`, progress: checked + now.steps };
+        return {
+          waits: `${checked} of ${counted(total, "shard has", "shards have")} been compared`,
+          progress: checked + now.steps,
+        };
       }
       const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
       return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };
@@ -491,7 +495,9 @@ export class MasterClient {
       const left = ours.reduce((sum, { members }) => sum + members, 0);
       const from = ours.reduce((sum, { drainedFrom }) => sum + drainedFrom, 0);
       await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
-      return left === 0 ? { done: undefined } : { waits: `${left} replicas are still on these hosts` };
+      return left === 0
+        ? { done: undefined }
+        : { waits: `${counted(left, "replica is", "replicas are")} still on these hosts` };
     });
   }
 
