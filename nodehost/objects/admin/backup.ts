@@ -1,5 +1,6 @@
 /**
- * Works on the snapshot of an object shard as a stream, without a host: prepares it for a copy, and reads its objects.
+ * Processes the snapshot of an object shard as a stream, without a host: prepares it for a restored keyspace, and reads
+ * its objects.
  */
 
 import { timerFields } from "../../../shared/client/objects/timer-transfer.js";
@@ -35,7 +36,10 @@ type Chunks = AsyncIterable<Uint8Array>;
 const LENGTH_BYTES = 4;
 const HEAD_BYTES_MAX = 16 * 1024 * 1024;
 
-/** True if this payload begins like that of an object shard. A backup names only the app of a shard. */
+/**
+ * True if this payload begins like the snapshot of an object shard. It must be detected, because a backup records only
+ * the name of a shard's app.
+ */
 export async function isObjectPayload(payload: Chunks): Promise<boolean> {
   try {
     for await (const _ of copiedPayload(payload, new Map())) return true;
@@ -54,9 +58,10 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
 }
 
 /**
- * The payload for a paused copy of the shard. `shardIds` has the id of each shard's copy. A message that was delivered
- * and is still in its outbox comes again from the sender's copy, so the receiver must know its number under that id.
- * Throws MalformedError if the payload is not that of an object shard.
+ * Returns the payload for a restored, paused copy of the shard. `shardIds` maps each original shard to its copy. A
+ * message that was delivered but is still in its sender's outbox will be sent again by the sender's copy, so the
+ * receiver must know the last message number under the copy's id. Throws MalformedError if the payload is not a
+ * snapshot of objects.
  */
 export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);
@@ -76,7 +81,10 @@ export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<Shar
   if (start !== undefined) throw new MalformedError("this is not a snapshot of objects");
 }
 
-/** The replicas that announced versions, the backup that held the shard, and its splits belong to the original. */
+/**
+ * Rewrites the head for the copy. It drops what belongs only to the original: the replicas' announced versions, the
+ * backup's hold, and the split state.
+ */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readHead(r);
   r.end();
@@ -105,7 +113,7 @@ export interface StoredWork {
   readonly alarms: ReadonlyMap<string, number>;
   /** Their versions and seeds. */
   readonly alarmProvenance?: ReadonlyMap<string, Provenance | undefined>;
-  /** The collections that have rows, by the beginning of their rows' keys. */
+  /** The collections that have rows, by the prefix of their row keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
 
@@ -149,8 +157,8 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
 }
 
 /**
- * Yields the records in batches, the rows of an object just before it. A snapshot has its alarms and rows after its
- * objects, so `readStoredWork` must come first, and the rows take a pass of their own. Beyond 64 MiB they wait in a
+ * Yields the records in batches, with each object's rows just before it. A snapshot stores alarms and rows after the
+ * objects, so `readStoredWork` must run first, and the rows need a separate pass. Rows beyond 64 MiB are spooled to a
  * temporary file, which is in `spareDirectory` if the temporary directory cannot be written.
  */
 export function readStoredObjects(

@@ -1,6 +1,6 @@
 /**
- * Decides which objects and rows (state/shard-data.ts) of a parent a child gets, and counts its totals anew. It relies on
- * a snapshot having all objects before the first row.
+ * Decides which objects and rows (state/shard-data.ts) of a split's parent go to a child, and recomputes the child's
+ * totals. It relies on a snapshot having all objects before the first row.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
@@ -13,7 +13,7 @@ import type { IndexSet } from "../state/index-sets.js";
 import { readRefs } from "../state/stored-object.js";
 import { HELD_TIMERS, TIMERS } from "../state/timer-rows.js";
 
-/** Length of the start of an index. */
+/** Length of an index's key prefix (`StoredIndex.start`). */
 const START_CHARS = NUMBER_CHARS + 1;
 const WORD_BITS = 30;
 
@@ -24,19 +24,22 @@ interface Tally {
   readonly type: string;
   all: number;
   kept: number;
-  /** Those that are kept, by version from 2 on. */
+  /** The number of kept objects by version, for versions from 2 on. */
   readonly versions: Map<number, number>;
 }
 
 export class ChildRows {
   readonly #has: (slot: number) => boolean;
-  /** The numbers of the sibling's collections and incarnations, as bits. One counter has given out both. */
+  /**
+   * A bit set of the sibling's collection ids and incarnations. Both come from the same counter, so they cannot
+   * collide.
+   */
   readonly #foreign = new Map<number, number>();
   readonly #types = new Map<string, Tally>();
   readonly #indexSets = new Map<string, IndexSet>();
-  /** Number of the child's objects that an index leaves out, by its start. */
+  /** Number of the child's objects that an index leaves out, by the index's key prefix. */
   readonly #leftOut = new Map<string, number>();
-  /** Most frames begin as the one before them. */
+  /** The type and prefix of the previous frame. Most frames repeat them, which saves decoding a string. */
   #last: Tally | undefined;
   #prefix = "";
 
@@ -44,7 +47,10 @@ export class ChildRows {
     this.#has = has;
   }
 
-  /** `r` reads `bytes`, in which the object (state/stored-object.ts) goes up to `end`. */
+  /**
+   * True if the child gets this object (state/stored-object.ts). `r` is positioned at the object within `bytes`, and it
+   * ends at `end`.
+   */
   keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
     const tally = this.#last;
@@ -66,7 +72,7 @@ export class ChildRows {
     return false;
   }
 
-  /** False also for the rows that `totals` replaces. */
+  /** True if the child gets this row. False also for the rows that `totals` rewrites. */
   keepsRow(r: ValueReader): boolean {
     if (!r.skips(this.#prefix)) this.#prefix = r.text();
     const prefix = this.#prefix;
@@ -101,7 +107,10 @@ export class ChildRows {
     }
   }
 
-  /** The rows that count objects. All of these have been seen, so a recount under way is complete. */
+  /**
+   * Yields the rows that count objects. Every object has been seen by now, so this also completes any recount that was
+   * in progress.
+   */
   *totals(): Iterable<WriteRow> {
     for (const [type, { versions }] of this.#types) {
       for (const [version, count] of versions) {
@@ -110,7 +119,7 @@ export class ChildRows {
     }
     for (const [type, set] of this.#indexSets) {
       const { all, kept } = this.#tallyOf(type);
-      // `filled` only shows the progress, and slots are independent of the order of keys.
+      // Scale `filled` proportionally. It only shows progress, and slots are independent of the order of keys.
       const indexes = set.indexes.map((index) => ({
         ...index,
         filled: all === 0 ? 0 : Math.floor((index.filled * kept) / all),

@@ -1,5 +1,5 @@
 /**
- * Tries one stored object, row or task with the definitions of a module. No command and no effect runs.
+ * Checks one stored object, row or task against the definitions of a module. No command and no effect runs.
  *
  * Invariant: every failure comes from the function that a host calls at that point. Warnings are for mistakes that a
  * host would not notice.
@@ -37,7 +37,7 @@ import { type Cause, Findings, type Place, type Problem } from "./findings.js";
 
 /** A collection of one object. */
 export interface RowOwner extends Pick<Place, "type" | "key" | "name"> {
-  /** The version of the rows that have none of their own. */
+  /** The version that applies to rows which store none. */
   readonly baseVersion: number;
 }
 
@@ -68,13 +68,13 @@ type Convert<Value> = (value: Value, from: number, to: number) => Value;
 export class DataChecks {
   readonly findings = new Findings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
-  /** Those of them for which a `migrate` was called. */
+  /** The number of checked objects and rows for which a `migrate` was called. */
   readonly migrated = { objects: 0, rows: 0 };
-  /** The thing for which code of the application was last called. */
+  /** The stored item for which application code was last called, to report it if that code hangs. */
   current: Place | undefined;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
-  /** The filled indexes of the present shard that the module would not fill again, by type. */
+  /** The stored indexes of the current shard that the module would keep instead of rebuilding, by type. */
   readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
   /** The first older version that was seen of a type's states or of a collection. */
   readonly #firstVersions = new Map<string, number>();
@@ -127,7 +127,10 @@ export class DataChecks {
     });
   }
 
-  /** Converts the value, then does so again, and then converts the result as the next version would. */
+  /**
+   * Migrates the value, and checks the migration: a second run must give the same result, and the next version must not
+   * convert the result again.
+   */
   #migrate<Value>(place: Place, old: Value, [from, to]: [number, number], convert: Convert<Value>): Value | undefined {
     const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
     if (value === undefined) return undefined;
@@ -135,7 +138,7 @@ export class DataChecks {
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
-      // Steps, and a function that looks at `from`, leave a value of the present version alone.
+      // Steps, and a function that checks `from`, leave a value of the current version unchanged.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
       // A function that throws corrupts nothing, and the check of the next version reports it.
@@ -143,7 +146,10 @@ export class DataChecks {
     return value;
   }
 
-  /** Undefined for the first state of a type, and for the first row of a collection. */
+  /**
+   * Records and returns the first old version seen. Undefined for the first state of a type, and for the first row of a
+   * collection.
+   */
   #firstVersion({ type, name }: Place, version: number): number | undefined {
     const first = this.#firstVersions.get(`${type} ${name}`);
     if (first === undefined) this.#firstVersions.set(`${type} ${name}`, version);
@@ -158,7 +164,7 @@ export class DataChecks {
     const place: Place = { kind: "row", type, key, name, item };
     this.checked.rows += 1;
     const definition = this.#definitions.get(type);
-    // The finding of its object says it.
+    // The missing type has already been reported for the row's object.
     if (definition === undefined) return;
     if (!Object.hasOwn(definition.collections ?? {}, name)) {
       const error = `the module has no collection ${type}.${name}, so its rows stay stored but cannot be read`;
@@ -197,7 +203,10 @@ export class DataChecks {
     if (task.kind === TaskKind.Ask) this.#reply(task);
   }
 
-  /** The reply does not exist yet, but its command is named already. */
+  /**
+   * Checks the command that will receive the reply to an ask. The reply does not exist yet, but the ask names its
+   * command.
+   */
   #reply({ asker: { type, key }, label: name }: Ask): void {
     if (this.#methods.get(type)?.named.has(name) !== true)
       this.#missing({ kind: "reply", type, key, name }, `${type}.${name}`);
@@ -237,7 +246,10 @@ export class DataChecks {
   }
 }
 
-/** True if a part of `old` is emptied in `next`, or is gone without a new part that could have taken its value. */
+/**
+ * True if the migration loses data: a field of `old` is empty in `next`, or is gone without a new field that could have
+ * taken its value.
+ */
 function drops(old: unknown, next: unknown): boolean {
   if (Array.isArray(old) && Array.isArray(next)) return old.some((item, at) => drops(item, next[at]));
   if (!isPlain(old) || !isPlain(next)) return isFilled(old) && !isFilled(next);
@@ -247,7 +259,7 @@ function drops(old: unknown, next: unknown): boolean {
   return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
 }
 
-/** False for the values that stand for nothing, as in `old.name ?? ""`. */
+/** False for empty values, such as the default in `old.name ?? ""`. */
 function isFilled(value: unknown): boolean {
   if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
   return Boolean(value) && Object(value).size !== 0;

@@ -1,10 +1,10 @@
 /**
- * Collects one page of the change feed: the present values of what the items of the log name, and then the next objects of
- * the first listing.
+ * Collects one page of the change feed: the current values of whatever the log's items refer to, followed by the next
+ * objects of the initial listing.
  *
- * Invariants: a page is made in one synchronous step, so all its values are of one log index. Each page makes progress.
- * An item is delivered even if the listing has not reached its object, because a reader that has gone back to an older
- * cursor may have that object already.
+ * Invariants: a page is built in one synchronous step, so all its values belong to one log index. Each page makes
+ * progress. An item is delivered even if the listing has not reached its object, because a reader that has gone back to
+ * an older cursor may already have that object.
  */
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
@@ -33,9 +33,12 @@ import { objectOf } from "../state/task-store.js";
 import type { Listing, Progress } from "./feed-position.js";
 import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from "./timer-transfer.js";
 
-/** A page ends at the first of these, so that it holds the event loop for only a few milliseconds. */
+/** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
 export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
-/** The parts of an object are its collections and its timers. No collection has this name. */
+/**
+ * An object's "parts" are its collections and its timers. This is the part name of the timers; no collection can have
+ * it.
+ */
 const TIMERS = "";
 const SCANNED_KEYS = 256;
 
@@ -79,7 +82,10 @@ export class FeedPage {
     return restOffset === end ? undefined : { count: items.length, afterKey: undefined };
   }
 
-  /** The log comes first, so that a long listing does not let the reader fall out of it. */
+  /**
+   * Fills the page from the log, and then from the listing. The log comes first, so that it is not trimmed past the
+   * reader during a long listing.
+   */
   fill(log: Pick<ChangeLog, "itemsFrom">, from: Progress): Progress {
     const { listing } = from;
     let { offset, afterKey } = from;
@@ -120,7 +126,10 @@ export class FeedPage {
     return objects >= FEED_PAGE.objects || this.#isFullOfRows || this.#stateBytes + this.#rowBytes >= this.#bytesMax;
   }
 
-  /** Until then, a full page still takes rows of the objects that it has. Another page would repeat their states. */
+  /**
+   * Until this is true, a full page still accepts rows of the objects that it already has, because another page would
+   * have to repeat their states.
+   */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
   }
@@ -154,7 +163,7 @@ export class FeedPage {
     let last = from.part === undefined ? from : this.#addObject(from);
     const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
     for (const type of types.sort()) {
-      // With one key more than fits, a loop that ends has seen all objects of the type.
+      // Ask for one key more than fits. If the loop then runs to its end, it has seen all objects of the type.
       for (const key of this.#machine.keys(type, type === from.type ? from.key : undefined, FEED_PAGE.objects + 1)) {
         if (this.#isFull) return last;
         last = this.#addObject({ type, key });
@@ -188,7 +197,10 @@ export class FeedPage {
     return draft;
   }
 
-  /** The rows and timers that the page has already are present ones, so they stay right. */
+  /**
+   * Marks the object as reset. The rows and timers that are already in the page hold current values, so they stay
+   * valid.
+   */
   #reset(draft: Draft, names: readonly string[]): void {
     draft.reset = true;
     for (const name of names) this.#clear(draft, name);
@@ -215,7 +227,7 @@ export class FeedPage {
     for (let keys = next(afterKey); keys.length > 0; keys = next(keys.at(-1))) yield* keys;
   }
 
-  /** Adds at least one key. Returns the last one that it has added, unless it has added all. */
+  /** Adds at least one key. Returns the last added key, or undefined if all keys fit. */
   #addKeys({ stored, collections, timers }: Draft, part: string, keys: Iterable<string>): string | undefined {
     if (part !== TIMERS && !collections.has(part)) collections.set(part, { cleared: false, rows: new Map() });
     const rows = collections.get(part)?.rows;

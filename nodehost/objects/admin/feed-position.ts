@@ -13,7 +13,7 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "../state/change-log.js";
 
-/** The last object that the first listing has delivered. */
+/** The last object that the initial listing has delivered. */
 export interface Listing {
   readonly type: string;
   readonly key: string;
@@ -22,7 +22,7 @@ export interface Listing {
   readonly afterKey?: string | undefined;
 }
 
-/** How far a reader has come. */
+/** A reader's progress. */
 export interface Progress {
   /** Offset of the next item. */
   readonly offset: number;
@@ -41,7 +41,10 @@ export interface Source {
 
 export interface Position extends Progress, Source {
   readonly logId: number;
-  /** The end of the log when the page was read, and its checksum. The reader has values from up to there. */
+  /**
+   * The end of the log when the page was read, and the log's checksum there. The reader may have values from up to that
+   * offset.
+   */
   readonly seen: number;
   readonly checksum: number;
 }
@@ -71,7 +74,10 @@ export function decodePosition(bytes: Uint8Array): Position {
   }
 }
 
-/** Throws DL_ERR_CURSOR_EXPIRED unless the log has all that the reader lacks, and the reader nothing that the shard lacks. */
+/**
+ * Throws DL_ERR_CURSOR_EXPIRED if the log no longer has everything that the reader lacks, or if the reader has seen
+ * changes that the shard lacks.
+ */
 export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: Source): void {
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
   if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");

@@ -30,7 +30,10 @@ interface Request {
   readonly options: CallOptions;
 }
 
-/** `true` keeps the bound of a log that is on. Resolves to the bound that the shard has now, which is 0 without a log. */
+/**
+ * Sets the maximum size of the change log. `true` keeps the current size if the log is on. Resolves to the new size,
+ * which is 0 if the log is off.
+ */
 export async function setChangeLog(wanted: number | true, { replica, application, options }: Request): Promise<number> {
   const present = replica.machine.changeLog?.bytesMax ?? 0;
   const bytesMax = wanted === true ? present || LIMITS.changeLogBytes : wanted;
@@ -59,7 +62,7 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   checkPosition(inLog, logOf(replica), source);
   if (scanFrom !== undefined) {
     const log = logOf(replica);
-    // The new position has the present checksum, so the next request notices if these items are of another history.
+    // The new position has the current checksum, so the next request notices if these items belong to another history.
     return {
       changes: [],
       position: encodePosition(log, source, from),
@@ -68,7 +71,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
     };
   }
   await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
-  // Only the listing yields to calls. A reader of the log that did so would fall out of it under load.
+  // Only the initial listing yields to calls. If a reader of the log yielded too, the log would be trimmed past it
+  // under load.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
@@ -116,8 +120,8 @@ function oldestUndelivered(
 }
 
 /**
- * Yields the byte 0 while the reader at this position has nothing to ask for, and then 1. It needs no role: whoever lacks
- * the checksum of the log always gets 1.
+ * Yields the byte 0 while there are no changes after this position, and then 1. It needs no role, because a caller that
+ * does not know the log's checksum always gets 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodePosition(position);
@@ -133,7 +137,7 @@ function logOf({ machine, shardId }: ReplicaPort): ChangeLog {
   throw new OpError("DL_ERR_NO_CHANGE_LOG", `shard ${shardId} has none: ${ways}`);
 }
 
-/** A misspelt name would give a feed that stays empty. */
+/** Rejects unknown types, because a misspelt name would give a feed that stays empty. */
 function checkTypes(machine: ShardMachine, types: readonly string[] = []): void {
   const unknown = types.find((type) => machine.highestVersion(type) === 0 && !machine.written.has(type));
   if (unknown === undefined) return;
@@ -149,7 +153,10 @@ function* wantedItems(log: ChangeLog, page: FeedPage, offset: number): Iterable<
   }
 }
 
-/** The objects of a reader that is far behind are cold, and a read that waits for the disk would stall the host. */
+/**
+ * Prefetches the page's objects. For a reader that is far behind they are cold, and a read that waits for the disk
+ * would stall the host.
+ */
 function prefetch(replica: ReplicaPort, items: Iterable<ObjectName>): Promise<void>[] {
   const { objects } = replica.machine.data.tables;
   const reads: Promise<void>[] = [];

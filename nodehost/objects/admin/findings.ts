@@ -1,4 +1,4 @@
-/** The result of a rehearsal (rehearsal.ts). Its size is bounded, however much fails. */
+/** The result of a rehearsal (rehearsal.ts). Its size is bounded, however many items fail. */
 
 import type { RowKey } from "../../../shared/objects/order.js";
 import { cut } from "../../../shared/text/thrown.js";
@@ -10,8 +10,8 @@ const TEXT_CHARS_MAX = 500;
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
- * `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. The last
- * five are mistakes on which no host would fail: see data-checks.ts.
+ * `missing`: the module lacks the name. `newer`: a newer version has stored the item. `hangs`: a function did not
+ * return. The last five are mistakes that no host would detect: see data-checks.ts.
  */
 export type Cause =
   | "missing"
@@ -26,11 +26,11 @@ export type Cause =
   | "stale"
   | "unconverted";
 
-/** One stored thing. */
+/** Identifies one stored item. */
 export interface Place {
   readonly kind: StoredKind;
   readonly type: string;
-  /** The index, collection, command or effect; "" for an object as such, and for an alarm. */
+  /** The index, collection, command or effect; "" for the object itself, and for an alarm. */
   readonly name: string;
   /** The key of its object. */
   readonly key: string;
@@ -43,7 +43,7 @@ export interface Problem {
   /** Hosts would not fail on it. */
   readonly isWarning?: true;
   readonly error: string;
-  /** The frame of the application that has thrown. */
+  /** The application's stack frame that threw. */
   readonly at?: string;
 }
 
@@ -68,7 +68,7 @@ export class Findings {
     const id = JSON.stringify([type, kind, name, cause]);
     let finding = this.#findings.get(id);
     if (finding === undefined) {
-      // A function that hangs ends the rehearsal, so it must be named.
+      // A function that hangs ends the rehearsal, so it must be listed even beyond the limit.
       if (this.#findings.size >= FINDINGS_MAX && cause !== "hangs") {
         this.unlisted += 1;
         return;

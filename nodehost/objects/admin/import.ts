@@ -50,9 +50,9 @@ import { revisionOf } from "./revision.js";
 import { importedCollections } from "./row-transfer.js";
 import { importedAlarmProvenance, importedTimers } from "./timer-transfer.js";
 
-/** No object has this revision, so an outcome with it never fits. */
+/** No object has this revision, so an outcome with it is always rejected. */
 const NO_REVISION = Number.MAX_SAFE_INTEGER;
-/** A page does not fit if a command changes its object meanwhile. */
+/** How often a page of timers is tried. It is rejected if a command changes its object concurrently. */
 const TRIES_MAX = 20;
 
 /** One call of an operation on a replica. */
@@ -91,7 +91,8 @@ export async function releaseObjects(
   { replica, machine, options }: Request,
 ): Promise<Operations["releaseObjects"][1]> {
   await commit(replica, releaseEntry(objects), options.timeoutMs);
-  // A shard that restores a snapshot or was split meanwhile has no objects, and so would report none as held.
+  // A shard that is restoring a snapshot, or was split meanwhile, has no objects, and would wrongly report that none is
+  // held.
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
   return objects.filter((object) => machine.data.imports.held(object) !== undefined);
@@ -120,11 +121,11 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const { replica, machine, options } = request;
   const { records, replace, mode } = page;
   await demandLevelFor(page, request);
-  // Revisions and rules must be of the same moment, so nothing is awaited between these two.
+  // Revisions and rules must be read at the same moment, so do not await between these two lines.
   const outcomes = records.map((record) => outcomeOf(request, record, replace));
   const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
   const result = await importPage(outcomes, rules, request, records.some(isConditional));
-  // The rows of an object that was skipped.
+  // Discard the staged rows of objects that were skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
   return result instanceof Uint8Array ? result : Number(result);
@@ -136,7 +137,7 @@ function ruleOf(
   record: EncodedRecord | undefined,
   mode: ImportMode,
 ): ImportRule {
-  // A correction changes an object that is in use, whose timers must keep running.
+  // A record with `ifRevision` corrects an object that is in use, so its timers must keep running.
   if (isConditional(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
   const missingPages = countOf(record?.missingPages ?? 0, "missingPages");
   const { alarmMs, taskChanges = [] } = outcome;
@@ -148,8 +149,9 @@ function ruleOf(
 }
 
 /**
- * Resolves to a `PageResult`. With a call id the entry also stores an answer, so that a
- * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
+ * Commits one page, and resolves to a `PageResult`. With a call id, the entry also stores an answer, so that a retried
+ * page overwrites nothing. A retry that overtakes the first attempt is harmless, because each outcome checks its
+ * object's revision.
  */
 async function importPage(
   outcomes: readonly Outcome[],
@@ -193,7 +195,8 @@ async function importPage(
   }
   if (hasCondition) {
     if (fitting.length === 0) return 0;
-    // The answer is stored only with the object. A marker would tell a repeat "written" even if a command came first.
+    // Store the answer together with the object, not in a separate marker. If a command changed the object first, a
+    // marker would still tell a retry that the record was written.
     const result = await commitImport(
       encodeEntry(
         timeMs,
@@ -234,7 +237,7 @@ function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly
   return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
 }
 
-/** With revision 0 the outcome fits only if the object does not exist. */
+/** The revision that the imported outcome requires. With 0, it applies only if the object does not exist. */
 function replacedRevision(
   replica: ReplicaPort,
   { type, key }: Pick<Stored, "type" | "key">,
@@ -299,7 +302,8 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 
 /**
  * The rows and index values of an imported object, which replace all that it had. A record with a version comes from an
- * export, where an index may have left it out already. So it is left out again instead of being refused.
+ * export, where an index may already have left it out. If its index function fails, it is therefore left out again
+ * instead of being rejected.
  */
 function dataOf(
   { replica: { machine }, application }: Request,
@@ -325,7 +329,10 @@ function dataOf(
   return { isReset: true, collections, indexed: { ...declaration, values } };
 }
 
-/** Adds timers to an object that an import has written with its first ones. Without a key it only checks them. */
+/**
+ * Adds further timers to an object that an import has written with its first page of timers. Without a key, it only
+ * validates them.
+ */
 export async function setTimers(
   { type, key, timers, missingPages }: Operations["setTimers"][0],
   request: Request,

@@ -1,4 +1,4 @@
-/** Answers an operator's questions about one object, and about failing tasks. It runs no application. */
+/** Answers an operator's questions about one object, and about failing tasks. It runs no application code. */
 import {
   type EncodedFailure,
   type EncodedInspection,
@@ -21,7 +21,7 @@ type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
 type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind.Result }>;
 
-/** Tasks in one answer. Large arguments end it sooner. */
+/** Maximum number of tasks in one answer. An answer with large arguments has fewer. */
 const TASKS_MAX = 100;
 
 /** The stored state, not migrated, with its open work. */
@@ -61,7 +61,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
   };
 }
 
-/** Takes tasks of all methods in turn, so that one with many failures hides no other. */
+/** Lists failing tasks round-robin by method, so that a method with many failures does not hide the others. */
 export function failingPage(shard: Shard, { type, key, name }: TaskSelection): FailingPage {
   const ranked: { readonly rank: number; readonly task: Task }[] = [];
   let count = 0;
@@ -82,7 +82,7 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
   return { count, failing, ...givenUpPage(shard, { type, key, name }) };
 }
 
-/** Has no details, because role operate may read it. */
+/** The given-up effects for `status`. It omits details, because role operate may read it. */
 export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
   const all = givenUpOf(shard, {});
   const givenUp = inTurn(all)

@@ -19,10 +19,10 @@ import { readParts } from "./backup.js";
 import { DataChecks, type RowOwner } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
-/** Memory for the owners of one pass, and that of one owner besides its texts. */
+/** The memory budget for the owners of one pass, and the memory of one owner excluding its strings. */
 const OWNERS_BYTES = 64 * 1024 * 1024;
 const OWNER_BYTES = 200;
-/** Starting the guard against endless loops costs a thread, so checks share one for this long. */
+/** Starting the guard against endless loops costs a thread, so one guard covers as many checks as run in this time. */
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
@@ -85,7 +85,7 @@ export class Rehearsal {
   readonly #options: RehearsalOptions;
   readonly #hasIndexes: boolean;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
-  /** The checks of the piece that was read last. */
+  /** The pending checks of the chunk that was read last. */
   #waiting: (() => void)[] = [];
   #hangs = false;
 
@@ -101,7 +101,7 @@ export class Rehearsal {
     return { checked, migrated, failures, warnings, isComplete: !this.#hangs, findings: findings.list(), unlisted };
   }
 
-  /** Tries everything in one shard, unless a function has hung. Throws MalformedError. */
+  /** Checks everything in one shard, unless a function has hung. Throws MalformedError. */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#hasIndexes) await this.#readIndexes(payload());
     for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {
@@ -115,7 +115,7 @@ export class Rehearsal {
     }
   }
 
-  /** Takes a pass of its own, because the list of indexes comes after the objects. */
+  /** Reads the indexes in a separate pass, because a snapshot stores them after the objects. */
   async #readIndexes(payload: AsyncIterable<Uint8Array>): Promise<void> {
     this.#checks.keptIndexes.clear();
     await readParts(payload, {
@@ -166,7 +166,10 @@ export class Rehearsal {
     }
   }
 
-  /** A host would end its process in a function that does not return. Only `node:vm` can interrupt one. */
+  /**
+   * Runs the pending checks with a time limit, because a function that does not return would crash a host. Only
+   * `node:vm` can interrupt such a function.
+   */
   #runWaiting(): void {
     const { now, limitMs = LIMITS.objectCommandMs } = this.#options;
     const { script, context } = this.#guard;

@@ -10,7 +10,7 @@ import { timerPage } from "./timer-transfer.js";
 
 /**
  * Two keyspaces, or two restores of one backup, can have the same lineage, so the checksum also covers the content. It
- * covers alarm and timers because their end does not change the log index of the object.
+ * covers alarm and timers because firing them does not necessarily change the log index of the object.
  */
 export function revisionOf(
   machine: ShardMachine,

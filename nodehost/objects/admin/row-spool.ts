@@ -1,6 +1,6 @@
 /**
  * Keeps the rows of a snapshot until their objects are exported. A snapshot has its rows after all objects, and in any
- * order. Those that exceed the memory wait in a temporary file.
+ * order. Rows that exceed the memory budget are spooled to a temporary file.
  */
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ import { PAGE } from "../../../shared/objects/operations.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { bytesOfRow } from "../state/stored-object.js";
 
-/** Memory for the rows, and that of one row besides its key and value. */
+/** The memory budget for rows, and the overhead of one row besides its key and value. */
 const MEMORY_BYTES = 64 * 1024 * 1024;
 const ROW_BYTES = 100;
 
@@ -112,7 +112,7 @@ export class RowSpool {
   }
 }
 
-/** The file loses its name at once, so not even a killed process leaves rows behind. */
+/** Opens a temporary file and unlinks it immediately, so that even a killed process leaves no rows behind. */
 function openUnnamed(directory: string): number {
   const path = join(directory, `drumline-rows-${crypto.randomUUID()}`);
   const file = openSync(path, "wx+", 0o600);

@@ -1,6 +1,6 @@
 /**
  * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large one
- * are staged first, and the object takes them in the step that creates it, so nobody sees half of a collection.
+ * are staged first, and the object adopts them in the step that creates it, so nobody sees half of a collection.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -61,7 +61,10 @@ export function exportedRows(
   return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head, { from, version });
 }
 
-/** Rows of `version` need not name it. A client before 0.4 gives none, and would lose those of all rows. */
+/**
+ * Returns a page of rows. A row carries its version only if that differs from `version`. A client before 0.4 passes no
+ * `version`, and would lose the versions of all rows.
+ */
 function pageOfRows(
   { data, definitions }: ShardMachine,
   stored: Stored,
@@ -105,7 +108,8 @@ export async function stageRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
-  // The sweep measures their age with the same clock, even while the host has not compared it with the masters'.
+  // The sweep measures the age of staged rows with this same clock, even before the host has synchronized it with the
+  // masters.
   const timeMs = shardTime(replica);
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;
@@ -135,7 +139,10 @@ function stagedId(id: unknown): string {
   throw invalid(`the id of staged rows is ${shown(id)}, expected a string`);
 }
 
-/** A retired collection is stored like any other, and commands see it again when the definition names it. */
+/**
+ * Validates a collection's name. A retired collection (one that the definition no longer declares) is stored like any
+ * other, and commands see it again when it is declared.
+ */
 function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
   if (typeof name !== "string")
     throw invalid(`the name of a collection of ${type} is ${shown(name)}, expected a string`);

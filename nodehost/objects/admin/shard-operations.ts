@@ -84,11 +84,14 @@ type Run<Argument, Result> = (argument: Argument, request: Request) => Result | 
 type Action<Argument, Result> =
   /** Runs when the replica has applied all that was committed before the call, and has the level of the operation. */
   | { readonly run: Run<Argument, Result> }
-  /** Runs at once, and makes the whole answer. */
+  /** Runs immediately, and builds the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
   | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
 
-/** `work` is the row of the operation in the gate. `isBackground`: it waits for a slice of background work. */
+/**
+ * `work` is the operation's row in the gate's table (run/gate.ts). With `isBackground`, it waits for a slice of
+ * background work.
+ */
 type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: true } & Action<Argument, Result>;
 
 /** The gRPC service answers `caller`, because only it knows the caller. `inside` is a call of an object. */
@@ -104,7 +107,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // The inbox asks the gate itself, because a draining shard still takes its own messages.
+  // The inbox checks the gate itself, because a draining shard still accepts its own messages.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: takeAttempts },
   status: {
@@ -185,7 +188,7 @@ function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, 
   return { spec: OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
 }
 
-/** An unknown operation passes the gate, so that its sender is told at once. */
+/** An unknown operation passes the gate, so that its sender gets the error immediately. */
 export function workOfOperation(name: string): Work {
   return lookUp(name)?.handler.work ?? "control";
 }
@@ -218,7 +221,7 @@ function answerOf(result: unknown, { call, machine }: Request): ObjectAnswer {
   return { value: encodeValue(result, call.name), index: machine.index };
 }
 
-/** Keys with the same beginning are neighbours, and follow the key that is only this beginning. */
+/** Lists keys with this prefix. They are adjacent in key order, and follow the key that equals the prefix. */
 function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
   if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
   const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
@@ -300,8 +303,8 @@ function prefetchNext({ data }: ShardMachine, type: string, keys: readonly strin
 }
 
 /**
- * On a busy host or a slow disk, a page ends after this time. A whole one could outlast the client's attempt, and so could
- * each repetition of it.
+ * On a busy host or a slow disk, a page is cut short after this time. Otherwise it could take longer than the client's
+ * timeout, and so could every retry.
  */
 const EXPORT_PAGE_MS = 500;
 
@@ -322,7 +325,7 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
     if (wait !== undefined) {
       await wait;
       replica.checkReadable();
-      // A split has begun. The request for the next page passes the gate again.
+      // If a split has begun, end the page. The request for the next page goes through the gate again.
       if (!mayRun("shardOperation", machine)) break;
     }
     const stored = machine.find(type, key);

@@ -1,6 +1,6 @@
 /**
- * What the masters need of a replica for a split: its orders, and its reports. Each order runs after a read point, and
- * proposes nothing if the shard has obeyed already, so masters may poll.
+ * The replica's side of a split: the masters' requests, and its reports. Each request runs after a linearizable read
+ * point, and proposes nothing if it has already been applied, so the masters may poll.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
@@ -19,7 +19,7 @@ interface Request {
   readonly options: CallOptions;
 }
 
-/** A full disk refuses the entry, because the children would find no room. */
+/** Freezes the shard. On a full disk the entry is refused, because there would be no space for the children. */
 export async function freeze({ splitId }: SplitOrder, { replica, options }: Request): Promise<Freezing> {
   const { machine, shardId } = replica;
   if (splitId > machine.split.splitId) {

@@ -2,8 +2,8 @@
  * Makes the first snapshot of a child from that of its sealed parent, in one pass and without a host.
  *
  * A child gets what belongs to the objects of its slots, and a copy of all that belongs to no object: the answers of
- * clients, counters, the last number of each sender, staged rows and garbage. So it leaves out only what it knows to be
- * its sibling's.
+ * clients, counters, the last number of each sender, staged rows and garbage. In other words, it omits only what is
+ * known to belong to its sibling.
  *
  * Invariants: apart from the order of objects and rows, the result does not depend on the replica, or on the entries
  * that it has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation of the
@@ -33,13 +33,13 @@ import { ChildRows } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** Input that is worked through in about a millisecond. */
+/** The amount of input that takes about a millisecond to process. */
 const STEP_BYTES = 64 * 1024;
 
 export interface ChildOptions {
   readonly splitId: number;
   readonly firstSlot: number;
-  /** Included. */
+  /** Inclusive. */
   readonly lastSlot: number;
   readonly nextStep?: NextStep;
 }
@@ -75,7 +75,7 @@ class ChildSnapshot {
   readonly #rows: ChildRows;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
-  /** The input that is being read, and the frames of it that are kept and not among the pieces yet. */
+  /** The current input buffer, and the range of its kept frames that is not yet copied to `#pieces`. */
   #input: Buffer = Buffer.alloc(0);
   #reader = new ValueReader(this.#input);
   #keptFrom = 0;

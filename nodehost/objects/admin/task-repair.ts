@@ -1,5 +1,5 @@
 /**
- * An operator's changes of a shard that need no code of the application: run failing tasks again, drop tasks, remove
+ * Admin requests on a shard that need no application code: run failing tasks again, drop tasks, remove
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
 
@@ -12,7 +12,7 @@ import { isMessage, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
-/** New tasks may keep failing, and the order must end. */
+/** Bounds the extra rounds, because new tasks may keep failing, and the request must end. */
 const ROUNDS_MAX = 20;
 
 export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
@@ -46,14 +46,17 @@ export function givenUpOf(shard: Pick<ReplicaPort, "machine" | "time">, { type, 
   });
 }
 
-/** Takes effects that were given up off their list, and returns their number. All of a shard fit into one entry. */
+/** Removes given-up effects from their list, and returns their number. All those of a shard fit into one entry. */
 async function forget(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
   const effects = givenUpOf(replica, order);
   if (effects.length > 0 && !order.dryRun) await commit(replica, forgetEntry(effects), timeoutMs);
   return effects.length;
 }
 
-/** A task gets a new id whenever it fails, so the pages miss those that have failed since the order began. */
+/**
+ * Drops the tasks that the pages have missed. A task gets a new id whenever it fails, so the pages miss those that have
+ * failed since the request began.
+ */
 async function dropRenumbered(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
   // A plain drop spares the tasks that fail for the first time.
   const failuresMin = order.action === "drop" ? 2 : 1;
@@ -85,7 +88,7 @@ async function change(
 ): Promise<number> {
   if (tasks.length + keys.length === 0) return 0;
   const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
-  // Effects go with their object. Dropped before that, they would run its `failed`.
+  // Effects are removed together with their object. Dropping them first would run the object's `failed` handler.
   const dropped = action === "remove" ? tasks.filter((task) => !isOfEffect(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
@@ -100,7 +103,7 @@ export function hasName(task: Task, name: string | undefined): boolean {
 
 function isSelected(task: Task, { action, type, key, name }: TaskRepair): boolean {
   if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
-  // An effect that runs again already would be aborted.
+  // Do not retry an effect whose next attempt is already running, because that would abort the attempt.
   if (action === "retry" && isEffect(task) && task.runner !== 0) return false;
   const waits = isMessage(task) || isEffect(task);
   return task.failures > 0 || action === "remove" || (action === "dropAll" && waits);

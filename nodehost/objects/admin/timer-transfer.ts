@@ -25,26 +25,32 @@ import type { Timer } from "../state/timer-rows.js";
 
 const PAGE_TIMERS = 1_000;
 
-/** A timer that is due is a task. Undefined for the other kinds. */
+/** Converts the task of a due timer or expiry back to a timer. Undefined for other kinds of tasks. */
 export function timerOfTask(task: Task): Timer | undefined {
   return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry
     ? { ...task, dueMs: exportedTime(task) }
     : undefined;
 }
 
-/** A task that waits for its version was due when that was noticed. */
+/**
+ * The time to export for a task. If it waits for a newer version, `dueMs` is only a marker, so this uses the time at
+ * which the wait began.
+ */
 export function exportedTime(task: Task): number {
   return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
 }
 
-/** With `owner` it has its version and seed. Clients of 0.3 would write these into files that they refuse. */
+/**
+ * Encodes a timer. Only with `owner` does it include the version and seed, because clients of 0.3 would write those
+ * into files that they then refuse.
+ */
 export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: Stored): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
   if (owner === undefined || label === EXPIRY_LABEL) return timer;
   return { ...timer, ...(provenance ?? { version: baseVersionOf(owner) }) };
 }
 
-/** The fields of a record that its alarm makes. */
+/** The fields of a record that describe its alarm. */
 export type AlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
 
 export function alarmFields(wakeAt: number | undefined, provenance: Provenance | undefined): AlarmFields {
@@ -53,7 +59,7 @@ export function alarmFields(wakeAt: number | undefined, provenance: Provenance |
 }
 
 interface TimerRange {
-  /** The name of the last timer of the page before. */
+  /** The name of the last timer of the previous page. */
   readonly after?: string | undefined;
   readonly limit?: number;
   readonly withStamps?: boolean | undefined;
@@ -87,7 +93,7 @@ export function timerPage(machine: ShardMachine, stored: Stored | undefined, ran
 interface Imported {
   readonly definition: ObjectDefinition;
   readonly level: number;
-  /** The version of the object's record, which counts for work that names none. */
+  /** The version of the object's record, which applies to timers and alarms that specify none. */
   readonly version: number;
 }
 
