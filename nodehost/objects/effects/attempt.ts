@@ -28,7 +28,9 @@ import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js"
 import type { InsideCalls } from "./inside-calls.js";
 import { encodeResult, refusalAnswer } from "./result.js";
 
-/** A call of `run` that takes this long to return its promise is a cause of the stall around it. */
+/**
+ * If a call of `run` takes this long to return its promise, it is blamed for the surrounding stall of the event loop.
+ */
 const BLOCKS_MS = 1_000;
 
 /** The parts of a replica that an attempt uses. */
@@ -42,7 +44,7 @@ export interface AttemptParts {
   mark(task: EffectTask): void;
   /** The attempt blocks the event loop, or has just done so. */
   onBlocks(attempt: Attempt): void;
-  /** With a completion, the effect is over whatever the answer says. */
+  /** Called when the attempt ends. If there is a completion, the effect is over, regardless of the answer. */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
 
@@ -58,11 +60,14 @@ export class Attempt implements Scope {
   readonly #parts: AttemptParts;
   #timer: TimerHandle | undefined;
   #isInCall = false;
-  /** Made when it is first needed, because it costs more than the rest of an attempt. */
+  /** Created lazily, because it costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #reason: Error | undefined;
   #endTrace: ((reason: Error) => void) | undefined;
-  /** Refusals that objects have given to `run`. They do not say that nothing has happened. */
+  /**
+   * Codes of the refusals that `run` received from objects that it called. If `run` lets one escape, that does not mean
+   * that the effect did nothing.
+   */
   #foreign: Set<string> | undefined;
 
   constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: AttemptParts) {
@@ -83,7 +88,8 @@ export class Attempt implements Scope {
 
   mark(): void {
     this.#parts.mark(this.task);
-    // After an `await`, it is the watchdog that asks for the marker, when the event loop has stopped turning.
+    // Outside the synchronous call of `run`, only the watchdog calls this, and it does so when the event loop is
+    // blocked.
     if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 
@@ -115,7 +121,7 @@ export class Attempt implements Scope {
     return EFFECT_TRACER.tracePromise(() => Promise.race([call(), aborted]), context);
   }
 
-  /** Aborts the signal. It runs listeners of the application. */
+  /** Aborts the signal. This runs the application's listeners. */
   abort(text: string, name = "AbortError"): void {
     this.state = "ended";
     this.#timer?.cancel();
@@ -140,7 +146,7 @@ export class Attempt implements Scope {
   #signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
-      // Each open call of `object` listens.
+      // Each open call of `object` adds a listener, so lift Node's limit.
       setMaxListeners(0, this.#controller.signal);
       if (this.#reason !== undefined) this.#controller.abort(this.#reason);
     }
@@ -186,7 +192,7 @@ export class Attempt implements Scope {
 
   #returned(value: unknown): void {
     if (this.state !== "running") return;
-    // Nothing takes the result, so it may be anything, such as the Response of `fetch`.
+    // Without `done`, the result is not stored, so it may be anything, such as the Response of `fetch`.
     if (this.effect.done === undefined) {
       this.#end(NO_ANSWER, NO_ANSWER);
       return;
@@ -199,7 +205,7 @@ export class Attempt implements Scope {
       };
       this.#end(answer, answer);
     } catch (error) {
-      // The effect has happened, and another attempt would end the same way.
+      // Do not retry: the effect has happened, and another attempt would return an equally unstorable result.
       const answer = failure(reasonOf(error));
       this.#end(answer, unknownOutcome("result", answer.code));
     }
@@ -211,7 +217,7 @@ export class Attempt implements Scope {
     this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#obey(error));
   }
 
-  /** Notes the pause of a `RetryAfter`, and returns the completion of a `GiveUp`. */
+  /** Records the delay of a `RetryAfter`, or returns the completion of a `GiveUp`. */
   #obey(error: unknown): Completion | undefined {
     try {
       if (isRetryAfter(error)) this.retryAfterMs = error.ms;
@@ -254,8 +260,8 @@ export function trackAttempt(failures: Failures, { task, attempt, answer }: Fail
 }
 
 /**
- * For an effect that has failed for good, and has no `failed`. Returns what its report must carry. Below feature level 4
- * the log cannot hold that, so this host remembers the effect instead.
+ * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure for its report. Below
+ * feature level 4, the log cannot hold that, so this host remembers the effect instead.
  */
 export function giveUp(
   replica: ReplicaPort,

@@ -1,10 +1,10 @@
 /**
  * The calls that effects make with `object(Type, key)`. Like messages they come from the application itself, so they
  * have no caller, skip `authorize`, and may run internal commands. Each travels as an operation on the shard, which only
- * hosts and administrators may send, and has an id like any command, so it counts once.
+ * hosts and administrators may send, and has an id like any command, so it is applied once.
  *
  * Invariant: a call of the effect's own object names the incarnation that has started the effect, and reaches no other.
- * The abort of the attempt cannot ensure that, because the call may be on its way already.
+ * The abort of the attempt cannot ensure that, because the call may already be in flight.
  */
 
 import { OptionCheck } from "../../../shared/access/option-check.js";
@@ -35,7 +35,10 @@ const ELSEWHERE: readonly string[] = [
   "DL_ERR_SYSTEM_BUSY",
   "DL_ERR_VERSION",
 ];
-/** A proposal that a change of the leader has lost is noticed only by its timeout. */
+/**
+ * Timeout of the local attempt. It is short, because a proposal that is lost in a leader change is detected only by its
+ * timeout.
+ */
 const LOCAL_MS = 2_000;
 const NO_OPTIONS: ObjectOptions = {};
 
@@ -57,7 +60,10 @@ export class InsideCalls {
     this.#local = local;
   }
 
-  /** Warns about the options that a client would refuse, and leaves them out: effects of version 0.3 may pass any. */
+  /**
+   * Warns about the options that a client would refuse, and ignores them, because effects written for version 0.3 may
+   * pass anything.
+   */
   optionsOf(given: unknown): ObjectOptions {
     if (given === undefined) return NO_OPTIONS;
     if (typeof given !== "object" || given === null) {
@@ -77,7 +83,7 @@ export class InsideCalls {
     return options;
   }
 
-  /** `signal` is that of the effect's attempt. */
+  /** `signal` belongs to the effect's attempt. */
   async call(message: Message, effect: EffectTask, signal: AbortSignal, options: ObjectOptions): Promise<ObjectAnswer> {
     const { type, key, name, args } = message;
     const isOwn = type === effect.type && key === effect.key;
@@ -122,8 +128,9 @@ export class InsideCalls {
     const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
     if (call.shardId !== shardId) {
       const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
-      // A backup may have pinned the other shard before this call, and pins this shard while it holds. If the effect ended
-      // now, a restore would have neither the call nor an effect that repeats it.
+      // Wait while a backup holds this shard. The backup may have pinned the other shard before this call, and pins
+      // this shard during the hold. If the effect ended now, a restore would have neither the call nor an effect that
+      // repeats it.
       while (this.#isHeld && env.now() < endMs && !signal.aborted) await pause(env.timers, HOLD_POLL_MS, signal);
       return answer;
     }

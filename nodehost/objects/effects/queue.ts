@@ -1,8 +1,9 @@
 /**
- * The effects that wait for an attempt, on the replica that runs commands. Those that are due take turns: first the
- * names of effects, then the objects that have effects of this name. The effects of one object keep their order.
+ * The effects that wait for an attempt, on the replica that runs commands. Due effects are served round-robin: first
+ * across effect names, then across the objects that have effects of that name. The effects of one object keep their
+ * order.
  *
- * It may hold tasks that have changed or are gone. `Turns.begin` skips those.
+ * The queue may hold tasks that have changed or are gone. `Turns.begin` skips those.
  */
 
 import { type EffectTask, effectNameOf } from "../state/task-store.js";
@@ -24,7 +25,7 @@ export interface Turns {
 
 export class EffectQueue {
   readonly #later = new TaskHeap<EffectTask>([]);
-  /** By type and name, then by incarnation. The one that had a turn last is at the end. */
+  /** By type and name, then by incarnation. The one that was served last is at the end. */
   readonly #due = new Map<string, Map<number, Line>>();
   #dueCount = 0;
 
@@ -32,7 +33,7 @@ export class EffectQueue {
     return this.#later.size + this.#dueCount;
   }
 
-  /** True if effects are due, and wait for room. */
+  /** True if effects are due, and wait for a free slot. */
   get isWaiting(): boolean {
     return this.#dueCount > 0;
   }
@@ -41,7 +42,7 @@ export class EffectQueue {
     return this.#later.first?.dueMs;
   }
 
-  /** About the time since which the effects that have waited longest for a turn are due. */
+  /** Approximately when the longest-waiting effect became due. */
   get oldestDueMs(): number {
     let oldestMs = Number.POSITIVE_INFINITY;
     for (const lines of this.#due.values()) {
@@ -55,14 +56,15 @@ export class EffectQueue {
     this.#later.push(task);
   }
 
-  /** Gives out turns until no effect has room. */
+  /** Starts due effects round-robin, until none of them can get a slot. */
   serve(now: number, turns: Turns): void {
     for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
       this.#later.pop();
       this.#line(task).added.push(task);
       this.#dueCount += 1;
     }
-    // An iterator of a Map also visits what is set again, so each goes round until its objects have no more room.
+    // A Map's iterator also visits entries that are deleted and set again, so each iterator cycles until its objects
+    // have no free slots.
     let round = Array.from(this.#due, ([effect, lines]) => ({ effect, lines, unvisited: lines.values() }));
     while (round.length > 0) {
       round = round.filter(({ effect, lines, unvisited }) => {

@@ -1,10 +1,10 @@
 /**
- * Turns what an effect returns or refuses with into bytes. The work has happened by then, so its form must not lose it:
- * an instance of a class is stored by its `toJSON`, or else by its enumerable data properties.
+ * Encodes an effect's result or refusal. The work has already happened, so an awkward result must not lose it: a class
+ * instance is stored as its `toJSON`, or else as its enumerable data properties.
  *
- * Invariants: a value that a state can hold is stored as it is. What cannot be data, such as a stream, fails with its
- * place, and never becomes an empty object. The client and the request behind an instance are not stored, because they
- * hold credentials.
+ * Invariants: a value that a state can hold is stored unchanged. A value that cannot be data, such as a stream, fails
+ * with its path, and never becomes an empty object. The API client and the request behind an instance are not stored,
+ * because they hold credentials.
  */
 import { types } from "node:util";
 import type { OpError } from "../../../shared/errors.js";
@@ -31,14 +31,14 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
 const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
 
-/** `what` names the effect, and `level` is its shard's. Throws an error that names the place. */
+/** `what` names the effect, and `level` is its shard's. Throws an error that names the path of the invalid part. */
 export function encodeResult(value: unknown, what: string, level: number): Uint8Array {
   return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax, level);
 }
 
 /**
- * The answer for a refusal that an effect has thrown or tried to make; undefined for any other error. A provider's "no"
- * must not be retried, so data that cannot be stored is replaced by the reason.
+ * The answer for a refusal that an effect has thrown or tried to make; undefined for any other error. A provider's
+ * rejection must not be retried, so data that cannot be stored is replaced by the reason.
  */
 export function refusalAnswer(error: unknown, level: number): Answer | undefined {
   const refusal = intendedRefusal(error);
@@ -62,13 +62,16 @@ function encodeData(value: unknown, what: string, bytesMax: number, level: numbe
   return within(bytesMax, writer);
 }
 
-/** Copies a value, with data in the place of instances. It leaves all other faults to the writer. */
+/** Copies a value, and replaces class instances with their data. It leaves all other errors to the writer. */
 class DataCopier {
   readonly #what: string;
   readonly #bytesMax: number;
   readonly #path: unknown[] = [];
   readonly #owners: object[] = [];
-  /** Each part takes at least one byte. Counting them ends the copy of parts that repeat each other. */
+  /**
+   * Each part takes at least one byte, so counting them stops the copy of a value that references the same parts many
+   * times.
+   */
   #parts = 0;
 
   constructor(what: string, bytesMax: number) {
@@ -76,7 +79,10 @@ class DataCopier {
     this.#bytesMax = bytesMax;
   }
 
-  /** The application has not chosen what is `inInstance`, so that follows JSON: no functions, and null for NaN. */
+  /**
+   * The application has no control over the fields of an instance (`inInstance`), so those follow JSON's rules:
+   * functions are dropped, and NaN becomes null.
+   */
   copy(value: unknown, inInstance: boolean): unknown {
     if (++this.#parts > this.#bytesMax) throw this.#refusal(`makes the value larger than ${this.#bytesMax} bytes`);
     if (inInstance && isCode(value)) return undefined;
@@ -159,7 +165,7 @@ function has(value: object, method: string | symbol): boolean {
   return typeof Reflect.get(value, method) === "function";
 }
 
-/** The enumerable data properties. An error has what matters most in hidden ones. */
+/** The enumerable data properties. For an error, it adds the non-enumerable ones, which matter most. */
 function dataOf(instance: object): (readonly [string, unknown])[] {
   const entries = Object.entries(Object.getOwnPropertyDescriptors(instance)).flatMap(([key, property]) => {
     const isShown = property.enumerable === true || (isError(instance) && (key === "cause" || key === "errors"));
@@ -168,23 +174,24 @@ function dataOf(instance: object): (readonly [string, unknown])[] {
   return isError(instance) ? [["name", instance.name], ["message", instance.message], ...entries] : entries;
 }
 
-/** Names the kind of an instance whose content is yet to come; undefined for all others. */
+/** Names the kind of an instance whose content has not arrived yet, such as a stream. Undefined for all others. */
 function liveKindOf(value: object): string | undefined {
   if (has(value, "then")) return "a promise that was not awaited";
   if (has(value, "send") && has(value, "close")) return "a socket";
   if (STREAM_METHODS.some((method) => has(value, method))) return "a stream or socket";
   if (has(value, "next") && (has(value, Symbol.iterator) || has(value, Symbol.asyncIterator))) return "an iterator";
-  // A page of a list can be iterated too, but has its items with it.
+  // A page of an API listing is async-iterable too, but already contains its items.
   if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
   const tag = Reflect.get(value, Symbol.toStringTag);
-  // A request also holds credentials. A response whose body was read is part of every page of OpenAI.
+  // A request also holds credentials. A response whose body was read is allowed, because every page of OpenAI's SDK
+  // contains one.
   const isUnread = tag === "Response" && Reflect.get(value, "body") !== null && Reflect.get(value, "bodyUsed") !== true;
   return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
 }
 
 /**
- * True for the client of a service, found under this key. One sign is not enough: the client of an invoice is data, and
- * so are a record that can fetch itself and a token that was just issued.
+ * True if the value under this key looks like a service's API client. It takes two signs, because each one alone also
+ * matches data: the `client` of an invoice, a record that can `fetch` itself, or a newly issued `token`.
  */
 function isClient(key: string, value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
@@ -195,7 +202,7 @@ function isClient(key: string, value: unknown): boolean {
   return signs.filter(Boolean).length >= 2;
 }
 
-/** True for the request that a page of OpenAI or an error of axios keeps, with its headers. */
+/** True for the request, including its headers, that a page of OpenAI's SDK or an error of axios keeps. */
 function isRequest(key: string, value: unknown): boolean {
   return (
     (key === "options" || key === "config") &&

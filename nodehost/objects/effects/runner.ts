@@ -1,16 +1,18 @@
 /**
- * Runs the effects of one shard. The replica that runs commands claims attempts in the log, begins them when the claim
- * is applied, and reports how they ended. One entry is under way at a time, with all claims and reports since the last.
+ * Runs the effects of one shard. The replica that runs commands (the runner) claims attempts in the log, begins them
+ * when the claim is applied, and reports how they ended. One entry is in flight at a time, with all claims and reports
+ * since the previous one.
  *
- * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
- * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for a lease
- * (effect-host.ts), and a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock:
- * an effect may run twice at once, and apply-tasks.ts takes only one result.
+ * When another replica becomes the runner, running attempts continue where they are. Their replica repeats its claims
+ * as a heartbeat, and still reports. The new runner gives up an attempt whose heartbeat has been missing for a lease
+ * (effect-host.ts), and a replica that cannot repeat its claims for that long aborts them. Safety depends on neither
+ * clock: two attempts of an effect may run concurrently, and apply-tasks.ts accepts only one result.
  *
- * A replica that is stopped on purpose requeues its attempts. One that was removed from the shard cannot write to its
- * log any more, so the runner does that for it.
+ * A replica that is shut down gracefully requeues its attempts. A replica that was removed from the shard cannot write
+ * to its log any more, so the runner requeues them instead.
  *
- * During a split the attempts go on, and their reports wait. A retired shard sends both to its children.
+ * During a split, attempts continue, and their reports wait. A retired shard forwards claims and reports to its
+ * children.
  */
 
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -44,10 +46,13 @@ import { StallWatch } from "./stalls.js";
 const BEAT_MS = 500;
 /** The host's time may be corrected while the runner waits. */
 const SLEEP_MAX_MS = 1_000;
-/** The reports of an entry end at this size. Each counts `REPORT_BYTES` besides its completion or error. */
+/** Maximum size of the reports in one entry. Each report counts as `REPORT_BYTES` plus its completion or error. */
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
-/** No effect is taken from the queue while this many reports wait. Those that cannot run need no slot. */
+/**
+ * No effect is taken from the queue while this many reports wait. Slots do not bound them, because effects that cannot
+ * run are reported without taking a slot.
+ */
 const REPORTS_MAX = 4_096;
 const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
@@ -94,7 +99,10 @@ export class EffectRunner {
   readonly #slots = new Map<string, number>();
   #unclaimed: Attempt[] = [];
   readonly #reports: Report[] = [];
-  /** Only the runner has these two: the effects that wait, and when it has last heard of those that run elsewhere. */
+  /**
+   * Only the runner has these two: the waiting effects, and the last heartbeat of each attempt that runs on another
+   * replica.
+   */
   #queue: EffectQueue | undefined;
   readonly #heardMs = new Map<number, number>();
   /** For one lease from this time, no other replica gives up the attempts of this one. */
@@ -133,12 +141,12 @@ export class EffectRunner {
     return this.#holding.size;
   }
 
-  /** Infinite unless effects wait for room here. */
+  /** When the longest-waiting effect became due. Infinite unless effects wait for a slot here. */
   get oldestDueMs(): number {
     return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
   }
 
-  /** True if the children of the shard have its effects, and get the claims and reports. */
+  /** True if the shard's children now own its effects, so that claims and reports go to them. */
   get #isForwarding(): boolean {
     return verdictOf("effect", this.#replica.machine) === "forwarded";
   }
@@ -174,7 +182,9 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#check(attempt);
   }
 
-  /** Call it when the state of the shard has changed. No replica could renew its claims, so all leases begin anew. */
+  /**
+   * Call it when the shard's state has changed. No replica could renew its claims meanwhile, so all leases start again.
+   */
   onShardState(): void {
     this.#resign();
     this.#renewedMs = this.#replica.env.now();
@@ -209,7 +219,10 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#drop(attempt, STOPS);
   }
 
-  /** A result is too large to keep, so its attempt is requeued, too. A failure counts either way. */
+  /**
+   * Saves the requeues that could not be committed, for the next start. An unreported result is too large to save, so
+   * its attempt is requeued too. An unreported failure counts as an attempt either way.
+   */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
     const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): Requeue[] => {
@@ -222,7 +235,9 @@ export class EffectRunner {
     if (shardSupports(machine.level, "requeues")) this.#host.options.unsent?.add(items);
   }
 
-  /** Reports what an earlier stop could not, before this replica takes these attempts for dead. */
+  /**
+   * Reports the requeues that an earlier shutdown could not commit, before this replica counts those attempts as dead.
+   */
   async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
     const { shardId, machine } = this.#replica;
     const items = await unsent.of(shardId);
@@ -295,7 +310,10 @@ export class EffectRunner {
     }
   }
 
-  /** A claim that was not applied before the freeze is refused, so the machine tells which attempts may begin. */
+  /**
+   * The step while the shard is frozen. A claim that was not applied before the freeze is refused, so the state machine
+   * says which attempts may begin.
+   */
   #stepWaiting(): void {
     this.#resign();
     this.#replica.checkReadable();
@@ -328,14 +346,18 @@ export class EffectRunner {
     return BEAT_MS;
   }
 
-  /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
+  /**
+   * Takes slots for the due effects, and gives up attempts without a heartbeat. Returns the delay until the next step
+   * is needed.
+   */
   #serve(): number | undefined {
     if (this.#parts.crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
-    // Results count as piled up only once they are in the log.
+    // Start effects only if all waiting reports fit into one entry, because the budget sees piled-up results only once
+    // they are in the log.
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
@@ -364,7 +386,8 @@ export class EffectRunner {
       const task = this.#stored(id);
       // The claim of an attempt that is being requeued may be applied before its report.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
-      // The masters replace the replica of a dead host only long after its lease, so this one was moved on purpose.
+      // The masters remove a dead host's replica only long after its lease has ended. So a removed runner was moved on
+      // purpose, and its attempt is requeued.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
       if (!wasRemoved && !this.#isSilent(heardMs + (isInherited(task.runner) ? INHERITED_EXTRA_MS : 0))) continue;
@@ -389,7 +412,10 @@ export class EffectRunner {
     }
   }
 
-  /** With `attempts: 1` the application relies on `run` never beginning twice. */
+  /**
+   * Requeues an attempt after a planned stop. With `attempts: 1`, a begun attempt fails instead, because the
+   * application relies on `run` never beginning twice.
+   */
   #stopped(task: EffectTask, { attempt, runner, hasBegun }: StoppedAttempt): void {
     const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
     if (!isOnly && shardSupports(this.#replica.machine.level, "requeues"))
@@ -412,7 +438,7 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     if (this.#attempts.has(task.id)) return;
     const { runner } = task;
-    // An attempt of this replica that is not known here has ended with an earlier process.
+    // An attempt that this replica has claimed but does not know must have died with an earlier process.
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
@@ -490,7 +516,7 @@ export class EffectRunner {
 
   /** Drops the attempt unless the shard still has its claim, or can get it. */
   #check(attempt: Attempt): void {
-    // The children have the tasks of a retired shard, and say which claims hold.
+    // The children have the tasks of a retired shard, and decide which claims are still valid.
     if (this.#isForwarding) return;
     const task = this.#stored(attempt.task.id);
     const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
@@ -503,7 +529,7 @@ export class EffectRunner {
     return stored?.attempts === number && stored.runner === this.#replica.machine.replicaId;
   }
 
-  /** An entry may be being applied, so the listeners of the signal run later. */
+  /** Abandons the attempt. This may be called while an entry is being applied, so the signal's listeners run later. */
   #drop(attempt: Attempt, reason: string): void {
     this.#attempts.delete(attempt.task.id);
     if (attempt.state === "running") queueMicrotask(() => attempt.abort(reason));
@@ -545,7 +571,10 @@ export class EffectRunner {
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
-  /** When a provider goes down, all its effects fail, and their whole errors can take more than the effects do. */
+  /**
+   * True if errors must be shortened. When a provider goes down, all its effects fail, and their full errors can take
+   * more memory than the effects themselves.
+   */
   #isShortOfHeap(task: EffectTask): boolean {
     const { budgets, machine } = this.#replica;
     return budgets.hostFullness("effects") > 1 && machine.tasks.effectBudget.isLarge(effectNameOf(task));
@@ -558,7 +587,7 @@ export class EffectRunner {
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUp(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
-    // A refusal that `failed` takes is an answer, not an error.
+    // A refusal that `failed` handles is an answer, not an error.
     if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted)) trackAttempt(failures, failed, true);
     if (completion.kind === CompletionKind.Unknown)
       this.#warn(task, answer, "an effect is not retried, and may or may not have happened");
@@ -589,7 +618,8 @@ export class EffectRunner {
   }
 
   /**
-   * The marker must not outlast the turn: if the process is killed while an effect waits, the effect is not suspect.
+   * Marks the effect as running for the crash guard, until the end of this turn. If the process is killed later, while
+   * the effect merely waits, the effect must not become a suspect.
    */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);

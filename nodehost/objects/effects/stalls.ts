@@ -1,8 +1,8 @@
 /**
- * Notices that the event loop has stood still while attempts of one shard ran, names the effect that has blocked it, and
- * lets the lease grow (effect-host.ts). An effect is known to block if the call of its `run` takes long, or if the
- * watchdog interrupts it. Without such a suspect the process may only have been paused, so the lease grows only when
- * that hits an attempt which is a repetition already.
+ * Detects that the event loop has stalled while attempts of one shard were running, reports the effect that blocked it,
+ * and extends the lease (effect-host.ts). An effect is known to block if the synchronous call of its `run` takes long,
+ * or if the watchdog interrupts it. Without such a suspect, the process may only have been paused, so the lease is
+ * extended only if the stall hits an attempt that is already a retry.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -14,25 +14,25 @@ import type { Stall } from "../state/task-changes.js";
 import type { Attempt } from "./attempt.js";
 
 const LOOK_MS = 250;
-/** A shorter stall costs no lease, even with the interval of heartbeats added. */
+/** A shorter stall cannot make a lease expire, even with the heartbeat interval added. */
 const STALL_MS = 2_000;
 const REMEDY = "move the computation to a worker thread";
 
 export class StallWatch {
-  /** The longest stall that the log does not have yet. */
+  /** The longest stall that is not in the log yet. */
   unannounced: Stall | undefined;
-  /** A host that has stood still has neither sent nor heard heartbeats. It ends no attempt before this time. */
+  /** A stalled host has neither sent nor received heartbeats, so it gives up no attempt before this time. */
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #attempts: ReadonlySet<Attempt>;
   readonly #onStall: () => void;
-  /** The attempts that have blocked since the last look. */
+  /** The attempts that have blocked since the last check. */
   readonly #blockers = new Set<Attempt>();
   #timer: TimerHandle | undefined;
   #lookedMs = 0;
 
-  /** `attempts` are those that run at any time. */
+  /** `attempts` is the live set of running attempts. */
   constructor(replica: ReplicaPort, application: Application, attempts: ReadonlySet<Attempt>, onStall: () => void) {
     this.#replica = replica;
     this.#application = application;
@@ -42,7 +42,7 @@ export class StallWatch {
 
   /** Watches until no attempt runs. */
   start(): void {
-    // The clock of a test jumps.
+    // Do not watch under a test's timers, because their clock jumps.
     if (this.#timer !== undefined || this.#application.effects.options.timers !== undefined) return;
     const { env } = this.#replica;
     this.#lookedMs = env.now();
@@ -63,7 +63,10 @@ export class StallWatch {
     this.#application.effects.lease.blockedAtMs = this.#replica.env.now();
   }
 
-  /** Call it before an attempt is ended or judged, because that may come before the timer after a stall. */
+  /**
+   * Checks for a stall. Call it before ending or giving up an attempt, because after a stall that may happen before the
+   * timer fires.
+   */
   look(): void {
     if (this.#timer === undefined) return;
     const nowMs = this.#replica.env.now();
@@ -88,7 +91,8 @@ export class StallWatch {
     if (!hasSuspect && !isRepeated) return;
     for (const attempt of hasSuspect ? [] : new Map(attempts.map((one) => [one.what, one])).values())
       this.#name(attempt, `the event loop stood still for ${ms} ms while ${attempt.what} ran: if it blocks, ${REMEDY}`);
-    // The next attempt begins within the longest pause, and may block at any time before its timeout.
+    // Extend the lease for long enough to cover the next attempt. It begins within the longest backoff, and may block
+    // at any time before its timeout.
     const spans = attempts.map(({ effect }) => backoffOf(effect).maxMs + (effect.timeoutMs ?? LIMITS.objectEffectMs));
     const untilMs = shardTime(this.#replica) + spans.reduce((a, b) => Math.max(a, b), 0);
     const earlier = this.unannounced ?? { ms, untilMs };
