@@ -1,6 +1,6 @@
 /**
- * Adds up what the replicas of a host have counted, by keyspace: for the host's reports, and for its metrics. It works
- * only when one of these is asked for.
+ * Adds up what the replicas of a host have counted, by keyspace: for the host's reports, and for its metrics. It does
+ * no work until a report or the metrics are requested.
  *
  * Invariant: whatever the application does, each table has at most `OBJECT_ROWS_MAX` rows, and one more per keyspace.
  */
@@ -21,7 +21,7 @@ import { shownName } from "../state/task.js";
 import { NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import type { ShardFigures } from "./shard-figures.js";
 
-/** A replica, as far as it is measured. */
+/** The part of a replica that the meter reads. */
 export interface Measured {
   readonly shardId: ShardId;
   readonly takesCalls?: boolean;
@@ -62,7 +62,7 @@ export interface LedShards {
   aheadMs: Peak;
   frozen: number;
   frozenMs: number;
-  /** The sum of the sizes, and the shortest reach. */
+  /** The total size of the change logs, and the shortest time that one of them reaches back. */
   changeLog?: ShardFigures["changeLog"];
   readonly budgets: Record<ShardBudget, Peak>;
 }
@@ -74,7 +74,7 @@ export interface Measurement {
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
-  /** Since the start of the host, or since the keyspace came to it. */
+  /** Since the start of the host, or since it got its first replica of the keyspace. */
   readonly runs: readonly Row<TimedRuns>[];
 }
 
@@ -96,7 +96,10 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 export class KeyspaceMeter {
   readonly #options: MeterOptions;
   readonly #totals = new Tables(noTimedRuns);
-  /** For the last runs of a shard that a split has taken out of its keyspace. */
+  /**
+   * Each replica's last known keyspace, so that its final runs are still counted after a split has removed it from the
+   * keyspace.
+   */
   readonly #lastKeyspaces = new WeakMap<Measured, string>();
   #slices: Slice[] = [];
   #measuredMs: number;
@@ -115,7 +118,8 @@ export class KeyspaceMeter {
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
       const present = this.#options.keyspaceOf(replica.shardId);
-      // Other shards have the objects of a child that is not published yet, and of a parent afterwards.
+      // Do not count the objects of a child that is not published yet, or of a parent afterwards, because other shards
+      // count them.
       const hasNoSlots = present === "" && replica.takesCalls === false;
       const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.

@@ -19,7 +19,7 @@ export interface ShardFigures {
   /** Number of objects, by type. */
   readonly objects: ReadonlyMap<string, number>;
   readonly rows: number;
-  /** Objects that the fill of indexes has not reached yet, and those that it has left out. */
+  /** Objects that an index build has not reached yet, and objects that it has left out. */
   readonly unfilled: number;
   readonly leftOut: number;
   /** Objects that are refused because a newer version wrote them. */
@@ -55,7 +55,7 @@ interface Workers {
   readonly splitCalls: Pick<ShardFigures, "frozenMs">;
 }
 
-/** Work that is younger than this only waits for its turn. */
+/** Work that has been due for less than this is only waiting for its turn, and does not count as overdue. */
 const OVERDUE_MS = 1_000;
 
 export class ShardGauge {
@@ -96,7 +96,7 @@ export class ShardGauge {
       timers: machine.data.timers.count + tasks.timers,
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
-      // Nothing runs in a paused copy, so what had failed before its backup raises no alert.
+      // Nothing runs in a paused restored keyspace, so what had failed before its backup raises no alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: shownName(name), count: all.size, stopped };
       }),
@@ -136,8 +136,9 @@ export class ShardGauge {
   }
 
   /**
-   * The time of a task alone would exaggerate: an alarm may be set in the past, and a message gets the time of its
-   * shard's last command. So work has waited at most for as long as this replica has seen some.
+   * How long work has been overdue. A task's own time would exaggerate that: an alarm may be set in the past, and a
+   * message gets the time of its shard's last command. So the result is capped at how long this replica has been seeing
+   * overdue work.
    */
   #waitingMs(): number {
     const { machine, env } = this.#replica;
