@@ -22,11 +22,17 @@ import { answerOfCall, type Binding, resultOf } from "./outcome.js";
 export const SWEEP_MS = 10_000;
 /** Memory of a stored answer besides its value. */
 const ANSWER_BYTES = 200;
-/** Clients that confirm their answers choose a latest time of at most 270 s; an Idempotency-Key needs 300 s. */
+/**
+ * A call whose latest time is further ahead than this counts as keyed. Clients that confirm their answers choose at
+ * most 270 s; an Idempotency-Key needs 300 s.
+ */
 const KEYED_MS = 285_000;
 /** A fingerprint has 30 bits, because V8 stores such a number without an allocation. */
 const FINGERPRINT_MASK = 2 ** 30 - 1;
-/** Once the budget is used up, a client or an object, and later a caller, with more than this part of it is refused. */
+/**
+ * Once the budget is used up, a client or object that holds more than `SHARE` of it is refused. Later, so is a caller
+ * with more than `CALLER_SHARE`.
+ */
 const SHARE = 1 / 64;
 const CALLER_SHARE = 1 / 8;
 
@@ -34,7 +40,7 @@ interface Client {
   confirmed: number;
   /** Highest `latestMs` of this client's calls. Until that time `confirmed` is needed to refuse late attempts. */
   latestMs: number;
-  /** By rising number. Most calls come in this order, which makes an array cheaper than a map. */
+  /** Sorted by call number. Most calls arrive in this order, which makes an array cheaper than a map. */
   answers: AnsweredCall[];
   /** Type and key of the object whose budget pays for keyed answers; "" if the client's own budget pays. */
   readonly object: string;
@@ -113,8 +119,8 @@ export class Answers {
   }
 
   /**
-   * Says why there is no room for another answer of this call. Above the budget, the largest users are refused first:
-   * one object or client, then its caller, and everybody only at twice the budget.
+   * Says why there is no capacity for another answer of this call. Above the budget, the largest users are refused
+   * first: one object or client, then its caller, and everybody only at twice the budget.
    */
   shortage(
     { type, key }: Pick<ObjectCall, "type" | "key">,
@@ -238,7 +244,9 @@ export function bindingOf(call: ObjectCall, id: CallId, nowMs: number): Binding 
   return { caller: call.caller ?? "", fingerprint: fingerprintOf(call), isKeyed };
 }
 
-/** Tells calls apart that share an id by mistake. It need not resist an attacker, who could only mislead itself. */
+/**
+ * Detects different calls that share an id by mistake. It need not resist an attacker, who could only mislead itself.
+ */
 export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
   // For short inputs, joining the texts and calling zlib would cost more than the checksum itself.
   const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);

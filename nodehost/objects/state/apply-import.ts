@@ -32,8 +32,9 @@ export interface ImportRule {
   /** If set, the outcome's timers, alarm and expiry are held, and this many pages of timers follow. */
   readonly missingPages?: number | undefined;
   /**
-   * If set, the outcome fits only while `countTimers` returns this. A timer that only sends a message leaves the revision
-   * as it is, so a correction that it overtakes would otherwise set it again.
+   * If set, the outcome applies only while `countTimers` returns this. A timer that only sends a message leaves the
+   * revision unchanged. Without this check, a correction that is applied just after that timer has fired would set it
+   * again.
    */
   readonly timerCount?: number | undefined;
 }
@@ -157,8 +158,8 @@ function hold(state: TaskState, outcome: AppliedOutcome, alarmId: number, missin
 }
 
 /**
- * Lets the held work of the first objects run. An object is released in one step, so its work runs in the order of its
- * times. Only an object with very many timers needs several entries, which release the earliest timers first.
+ * Releases the held work of the first objects in the entry. An object is released in one step, so that its work runs in
+ * time order. Only an object with very many timers needs several entries, which release the earliest timers first.
  */
 export function applyRelease(state: TaskState, r: ValueReader): void {
   const { data, tasks, listener } = state;

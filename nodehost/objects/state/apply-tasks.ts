@@ -3,8 +3,8 @@
  *
  * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with
  * it. A timer is either a row or a task, never both. An effect becomes its result in one step, so it has at most one.
- * An attempt is claimed before it runs, so the count of attempts includes those whose host has died. Those that
- * a planned stop has requeued keep their numbers, and are counted apart.
+ * An attempt is claimed before it runs, so the count of attempts includes those whose host has died. Attempts that a
+ * planned stop has requeued keep their numbers, and are counted separately.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -61,7 +61,10 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
   return data.tables.objects.get(type, key)?.refs?.incarnation;
 }
 
-/** Work without provenance counts as the version that its object had at the upgrade. Old messages get no seed. */
+/**
+ * The provenance for work that was stored without one. It counts as the version that its object had at the upgrade. Old
+ * messages get no seed.
+ */
 export function oldProvenanceOf(
   task: NewTask,
   dueMs: number,
@@ -99,7 +102,7 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
 }
 
 function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: string): void {
-  // By id, because each result gets the next one, and all replicas must give the same.
+  // Sort by id, because each result gets the next task id, and all replicas must assign the same ids.
   for (const task of tasks.ownedBy(incarnation).sort((a, b) => a.id - b.id)) {
     if (task.kind !== TaskKind.Effect || task.name !== name) continue;
     tasks.remove(task.id);
@@ -118,7 +121,7 @@ export function send(parts: TaskState, envelope: Envelope): void {
   parts.listener?.onSent(numbered);
 }
 
-/** Makes a task of a message that has arrived, unless it is a reply to an object that was removed. */
+/** Turns an incoming message into a task, unless it is a reply to an object that was removed. */
 export function receive(parts: TaskState, envelope: Envelope): void {
   if (envelope.kind === TaskKind.Reply) {
     const { incarnation } = envelope;
@@ -128,7 +131,7 @@ export function receive(parts: TaskState, envelope: Envelope): void {
   parts.tasks.add(envelope, parts.timeMs);
 }
 
-/** Makes tasks of the first timers that are due. */
+/** Turns the earliest due timers into tasks. */
 export function fire(parts: TaskState, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRED.timers)) {
@@ -189,7 +192,8 @@ function applyReport({ tasks, givenUp, timeMs }: TaskState, report: Report): voi
   const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
-  // The success of an earlier attempt is still true. Its failure says nothing about the later one.
+  // Accept the success of an earlier attempt, because the effect has happened. Ignore its failure, which says nothing
+  // about the later attempt.
   if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
   if (requeuedBy !== undefined) {
     if (task.runner === requeuedBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });

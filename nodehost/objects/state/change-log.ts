@@ -115,7 +115,7 @@ export class ChangeLog {
     return { id, bornIndex: this.#bornIndex, bytesMax, start, sinceMs, checksum, ...tail };
   }
 
-  /** For an outcome that fits. `before` is the object on which it has run. */
+  /** Records an outcome that was applied. `before` is the object on which it ran. */
   addOutcome(outcome: AppliedOutcome, before: Stored | undefined): void {
     const { stateChange, data, alarmMs, taskChanges } = outcome;
     if (stateChange === StateChange.Removed) {
@@ -142,7 +142,7 @@ export class ChangeLog {
     if (stored !== undefined) this.#add(ItemKind.Reset, stored, "", names);
   }
 
-  /** For a task that has ended, or has got another time. Messages and effects are not logged. */
+  /** Records a task that has ended or was rescheduled. Messages and effects are not logged. */
   addTask(task: Task | undefined): void {
     if (task?.kind === TaskKind.Timer) this.#add(ItemKind.Timers, task, "", [task.label]);
     else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ItemKind.Timers, task);
@@ -213,7 +213,7 @@ export class ChangeLog {
     this.#trim();
   }
 
-  /** The keys tell all that is needed, so no segment is read. */
+  /** Deletes the oldest segments. Their keys contain the offset and time, so no segment is read. */
   #trim(): void {
     const keptFrom = this.end - this.bytesMax;
     if (keptFrom <= this.start) return;
@@ -226,7 +226,7 @@ export class ChangeLog {
   }
 }
 
-/** Of fixed width, so that offsets depend only on what has changed. */
+/** A checksum has a fixed width, so that offsets depend only on what has changed. */
 function writeChecksum(w: ValueWriter, checksum: number): void {
   for (let shift = 0; shift < 32; shift += 8) w.u8((checksum >>> shift) & 0xff);
 }
@@ -248,7 +248,7 @@ export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string):
   return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
 }
 
-/** Reads the entry, as the head of the log that it begins in a shard without one. */
+/** Decodes the entry that turns the log on, as the head of the new log that it would create. */
 export function readChangeLogEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
   const [bytesMax, sinceMs, nonce] = [r.varint(), r.varint(), r.text()];
   r.end();

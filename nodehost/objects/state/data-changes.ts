@@ -50,7 +50,7 @@ export interface Declare extends Declaration {
   readonly checksums: readonly number[];
 }
 
-/** In the place of an index value, before the reason why it could not be calculated. It sorts before all values. */
+/** Replaces an index value that could not be calculated, and is followed by the reason. It sorts before all values. */
 export const LEFT_OUT = "!";
 
 export interface IndexPage {

@@ -2,8 +2,9 @@
  * The state machine of an object shard with its tables on disk. It applies the same entries and writes the same
  * snapshots as in memory. Answers, alarms and messages stay in memory, and a third table has a copy of them.
  *
- * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. A read that meets
- * damage fails its own call. Once a change has met damage, the state in memory is neither read nor written any more.
+ * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. A read that hits
+ * damage fails only its own call. Once a change has hit damage, the state in memory is neither read nor written any
+ * more.
  */
 
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
@@ -31,9 +32,14 @@ import type { BulkParts, MachineOptions, MachineView } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
 
-/** `#fullness` at which the changes are written, and at which entries wait for that. */
+/**
+ * The values of `#fullness` at which the changes are committed, and at which applying entries waits for that commit.
+ */
 const FULLNESS = { writes: 1, waits: 2 };
-/** Each commit compares all tasks and answers with their mirror. So changes may grow to this part of their size. */
+/**
+ * Each commit compares all tasks and answers with their mirror, so it is not worth committing until the changes reach
+ * this fraction of their size.
+ */
 const WORK_SHARE = 1 / 2;
 
 export interface DiskOptions extends MachineOptions {
@@ -63,14 +69,14 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #mirror: DiskMirror | undefined;
   #durableIndex = 0;
   #writing: Promise<void> | undefined;
-  /** The store has the tables of objects and rows. A retired shard discards them with its next write. */
+  /** True while the store has the tables of objects and rows. A retired shard discards them with its next write. */
   #hasTables = true;
   /** Snapshots that are prepared and not saved yet. They read the file, so it must stay open. */
   #openViews = 0;
   #report: ((error: OpError) => OpError) | undefined;
-  /** The last read that has met damage: what it found, and what it threw. */
+  /** The last read that hit damage: what it found, and what it threw. */
   #damaged: { readonly reads: number; readonly found: OpError; readonly thrown: OpError } | undefined;
-  /** Set once a change has met damage. */
+  /** Set once a change has hit damage. */
   #broken: OpError | undefined;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
@@ -78,7 +84,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#options = options;
   }
 
-  /** What became of its file at the start, if that was mostly free. */
+  /** The result of rewriting the file at startup, if it consisted mostly of free pages. */
   get rewrite(): LmdbRewrite | undefined {
     return this.#disk?.rewrite;
   }
@@ -140,7 +146,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #apply(entries: readonly SmEntry[], mustStop?: () => boolean): readonly Result[] | Promise<readonly Result[]> {
     const disk = this.#sound();
     const results = this.#change(() => this.applyEntries(entries, mustStop));
-    // `sync` writes again, and gets the error there.
+    // Ignore an error here: the next `sync` writes again, and reports it.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
     const fullness = this.#fullness(disk);
     if (fullness < FULLNESS.writes) return results;
@@ -149,23 +155,26 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     // A full disk must not fail the machine: the host stops accepting proposals by itself.
     const written = this.#write().catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
     if (waits) return written.then(() => results);
-    // `sync` writes again, and gets the error there.
+    // Ignore an error here: the next `sync` writes again, and reports it.
     written.catch(() => {});
     return results;
   }
 
-  /** A replay brings thousands of changes at once, which must not all be held in memory. */
+  /**
+   * True if applying must pause for a commit. A replay brings thousands of changes in one batch, which must not all be
+   * held in memory.
+   */
   #isDueToWrite(): boolean {
     return this.#fullness(this.#sound()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);
   }
 
-  /** The changes that are not durable, as a part of what this shard may hold back. */
+  /** The size of the uncommitted changes, as a fraction of what this shard may keep in memory. */
   #fullness({ changedBytes, changedPageBytes }: DiskStore): number {
     const leastBytes = Math.min(TRANSACTION_BYTES_MAX, 1 + WORK_SHARE * this.workBytes());
     return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);
   }
 
-  /** A change that meets damage is left half done. */
+  /** Runs a change. If it hits damage, it is left half done, so the machine is marked as broken. */
   #change<T>(change: () => T): T {
     const before = this.#damaged;
     try {
@@ -264,7 +273,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#disk;
   }
 
-  /** Returns the write that is under way, or begins one. */
+  /** Returns the write in flight, or begins one. */
   #write(): Promise<void> {
     this.#writing ??= this.#writeOnce().finally(() => {
       this.#writing = undefined;
@@ -292,8 +301,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   /**
-   * LMDB never shortens a file, but opening rewrites one that is mostly free. A retired shard reads nothing from its
-   * file, so it goes on meanwhile. Its copy has a few pages, and need not wait for the rewrites of other shards.
+   * Reopens the file of a retired shard to shrink it. LMDB never shortens a file, but opening rewrites one that is
+   * mostly free. A retired shard reads nothing from its file, so it keeps running meanwhile. Its copy has only a few
+   * pages, and need not wait for the rewrites of other shards.
    */
   async #replaceFile(old: DiskStore): Promise<void> {
     this.#mirror = undefined;
@@ -323,13 +333,16 @@ function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkParts, "object
   };
 }
 
-/** Passes a snapshot on, and writes what its reader loads while it reads more. At the end all of that is in LMDB. */
+/**
+ * Passes a snapshot through, and commits the loaded records in the background while more are read. When it ends,
+ * everything is in LMDB.
+ */
 async function* whileWriting(source: SnapshotSource, disk: DiskStore, fullness: () => number): SnapshotSource {
   let writing: Promise<void> | undefined;
   try {
     for await (const chunk of source) {
       yield chunk;
-      // The changes of the write that is under way still count.
+      // `fullness` still includes the changes of the write in flight.
       if (fullness() >= FULLNESS.waits) await writing;
       if (writing !== undefined || fullness() < FULLNESS.writes) continue;
       writing = disk.write(false).then(() => {

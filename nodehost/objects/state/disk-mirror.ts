@@ -26,7 +26,7 @@ export class DiskMirror {
     this.#table = table;
   }
 
-  /** The copy as a snapshot without objects and rows. `initial` stands in for an empty table. */
+  /** Yields the mirror as a snapshot without objects and rows. `initial` is used if the table is empty. */
   async *snapshot(initial: SmallParts): AsyncGenerator<Uint8Array> {
     if (this.#table.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {
@@ -36,7 +36,7 @@ export class DiskMirror {
     }
   }
 
-  /** The machine has read these parts from the copy. */
+  /** Records that the machine has loaded these parts from the mirror. */
   adopt(parts: SmallParts): void {
     this.#copied = parts;
   }
@@ -69,7 +69,10 @@ export class DiskMirror {
     for (const key of gone.keys()) this.#table.delete("clients", key);
   }
 
-  /** Both lists rise by number. A changed item is another object, and a new one has a higher number than all before. */
+  /**
+   * Writes the differences between two lists, which are both sorted by number. A changed item is a different JavaScript
+   * object, and a new item has a higher number than all earlier ones.
+   */
   #updateList<Item>(
     prefix: string,
     [before, after]: readonly [readonly Item[], readonly Item[]],

@@ -1,6 +1,6 @@
 /**
  * The proxy of one object or array of a draft (draft.ts). It reads the original until the first change, and a shallow
- * copy from then on. A change that no state can hold throws a `Mistake` with its place.
+ * copy from then on. A change that no state can hold throws a `Mistake` with its path.
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
@@ -14,16 +14,19 @@ export interface PartOwner {
   checkWrite(part: Part, key: string | symbol | undefined): void;
   /** Returns the proxy or copy that the command gets for an object that it reads from `parent`. */
   shown(value: object, parent: Part, key: string): unknown;
-  /** The command puts this value into the state. */
+  /** Called when the command puts this value into the state. */
   put(value: unknown): void;
 }
 
-/** Each element takes at least one byte. A longer array would cost its memory before the size of the state is known. */
+/**
+ * Maximum length of an array. Each element takes at least one byte, and a longer array would use up memory before the
+ * size of the state is checked.
+ */
 const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
 /**
- * `util.inspect` looks at the target of a proxy without asking the handler, and calls the function that it finds there
- * with the proxy. `console.dir` calls no such function, and prints the note.
+ * What printing a proxy shows. `util.inspect` reads the proxy's target without calling the handler, and calls the
+ * target's custom function with the proxy. `console.dir` calls no such function, and prints the note.
  */
 const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
@@ -51,10 +54,10 @@ export class Part implements ProxyHandler<Tree> {
   read: Set<string> | undefined;
   /** Keys of an object that the command has deleted, even if it has set them again. */
   deleted: Set<unknown> | undefined;
-  /** An array got a property that is not an element. It may be deleted again. */
+  /** True if an array was given a property that is not an element, even if that was deleted again. */
   hasNamedProperty = false;
   readonly #owner: PartOwner;
-  /** The place where the command first found the part, for errors. */
+  /** Where the command first reached this part, for the path in error messages. */
   readonly #parent: Part | undefined;
   readonly #key: string;
 
@@ -70,7 +73,7 @@ export class Part implements ProxyHandler<Tree> {
     return this.copy ?? this.original;
   }
 
-  /** The place of the part, or of one of its properties. */
+  /** The path of the part, or of one of its properties. */
   placeOf(key: string | symbol | undefined): string {
     return `state${placeOf(this.#keysTo(key))}`;
   }

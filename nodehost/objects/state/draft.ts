@@ -1,7 +1,7 @@
 /**
  * A draft is what a command changes: it looks like the state and behaves like it, but records changes instead of
  * making them. `changes` returns them as bytes, and `applyChanges` makes the next state from the previous one and these
- * bytes, on every replica. States themselves are never changed, so a snapshot or the next command may go on using one.
+ * bytes, on every replica. States themselves are never changed, so a snapshot or the next command may keep using one.
  *
  *   changes   operations, then u8 0. A part is named by its position among the keys of the old object, or by its index
  *             in the array: set (u8 1): varint position, value · delete (2): varint position · into (3): varint
@@ -10,8 +10,8 @@
  *
  * Map, Set, Date and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
  *
- * Invariants: the next state equals what the same code leaves in a plain value, or the command fails and names the
- * place. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
+ * Invariants: the next state equals what the same code leaves in a plain value, or the command fails with the path of
+ * the problem. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
  * objects, only proxies and copies.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -45,7 +45,7 @@ interface Copy {
   readonly before: Uint8Array;
 }
 
-/** A Date in the copy that a reader got of `key` of `parent`, and the time that it had. */
+/** A Date inside the copy that a reader got for `parent[key]`, and its original time. */
 interface ReadDate {
   readonly date: Date;
   readonly timeMs: number;
@@ -54,11 +54,11 @@ interface ReadDate {
 }
 
 export class Draft implements PartOwner {
-  /** All parts that the command has seen, but the root, by their originals and by their proxies. */
+  /** All parts except the root that the command has accessed, keyed both by their originals and by their proxies. */
   #parts: Map<unknown, Part> | undefined;
   /** By their originals. */
   #copies: Map<object, Copy> | undefined;
-  /** Only of a draft that is not writable. */
+  /** Used only by a read-only draft. */
   #dates: ReadDate[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
@@ -93,7 +93,9 @@ export class Draft implements PartOwner {
     return this.#write(writer, this.#root) ? writer.take() : undefined;
   }
 
-  /** Throws if a reader has changed a Date. No proxy guards its setters, because a proxy of a Date is no Date. */
+  /**
+   * Throws if a reader has changed a Date. No proxy guards its setters, because a proxy of a Date is not a valid Date.
+   */
   checkDates(): void {
     if (this.#dates === undefined) return;
     for (const { date, timeMs, parent, key } of this.#dates) {
@@ -142,7 +144,7 @@ export class Draft implements PartOwner {
     this.#fresh.add(value);
   }
 
-  /** An object as the command has left it. Its parts may be proxies or originals again. */
+  /** Returns the current content of a proxy or copy. Its nested parts may again be proxies or originals. */
   contentOf(value: object): object {
     const part = value === this.#root.proxy ? this.#root : this.#parts?.get(value);
     return part?.content ?? this.#copies?.get(value)?.value ?? value;

@@ -1,18 +1,21 @@
 /**
- * Bounds the memory of a shard's unfinished effects, with their results that wait for `done`. An object has a limit of
- * its own. Above the shard's budget the largest users are refused first: objects, then effects of one name, and
- * everybody only at twice the budget.
+ * Bounds the memory of a shard's unfinished effects, including results that wait for `done`. Each object also has its
+ * own limit. Above the shard's budget, the largest users are refused first: objects, then effects of one name, and
+ * everything only at twice the budget.
  */
 import { LIMITS } from "../../../shared/limits.js";
 
-/** Above the budget, a larger object is refused. This does not shrink with the budget, so that small users go last. */
+/**
+ * Above the budget, an object that uses more than this is refused. The value does not shrink with the budget, so that
+ * small users are refused last.
+ */
 const LARGE_BYTES = 1024 * 1024;
-/** Further above, an effect with more than this part of the budget is refused. */
+/** Above 1.5 times the budget, an effect name that uses more than this fraction of it is refused. */
 const EFFECT_SHARE = 1 / 4;
 /** No further attempt begins for an object or an effect with more results than this. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
-/** Tasks may go further than callers, so that a `done` can start the next effect while callers are refused. */
+/** Tasks get higher limits than callers, so that a `done` can still start the next effect while callers are refused. */
 const TASK_FACTOR = 1.25;
 
 /** The limits for one command. */
@@ -49,7 +52,7 @@ export class EffectBudget {
     this.#add(effect, bytes, resultBytes);
   }
 
-  /** Says why there is no room for `bytes` more; undefined if there is. */
+  /** Says why there is no capacity for `bytes` more; undefined if there is. */
   blockReason(incarnation: number, effect: string, bytes: number, room: EffectRoom): string | undefined {
     const factor = room.isTask ? TASK_FACTOR : 1;
     const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;

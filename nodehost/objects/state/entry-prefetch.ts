@@ -1,6 +1,6 @@
 /**
  * Prefetches the records that log entries will touch, before a machine on disk applies them. Some keys are known only
- * from other records, as those of rows are from their object. Those are fetched in a second round.
+ * from other records, as a row's key is from its object. Those are fetched in a second round.
  *
  * Invariant: this changes no state. A key that it misses, or fetches in vain, only costs time.
  */
@@ -19,7 +19,7 @@ import { readTimer, TIMERS } from "./timer-rows.js";
 
 type Data = Pick<ShardData, "tables" | "indexesOf">;
 
-/** Undefined if all records are in memory. Fails if it meets damage. */
+/** Returns undefined if all records are in memory. Fails if it hits damage. */
 export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promise<void> | undefined {
   const prefetch = new EntryPrefetch(data);
   for (const { cmd } of entries) {
@@ -35,7 +35,7 @@ export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promis
 class EntryPrefetch {
   readonly #data: Data;
   readonly #waits = new Set<Promise<void> | undefined>();
-  /** These steps read what the present round fetches. */
+  /** Steps that need the records of the current round, and so run after it. */
   readonly #later: (() => void)[] = [];
 
   constructor(data: Data) {

@@ -17,7 +17,7 @@
  *   data       (10) bound outcomes, each with the changes of its collections and indexes: outcome.ts
  *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
  *   stage      (12) rows that an import sends ahead of their object
- *   sweep      (13) removes rows that nothing leads to
+ *   sweep      (13) removes unreferenced rows
  *   tasks      (14) data outcomes, each also with its timers and effects, and with envelopes as messages: outcome.ts
  *   envelopes  (15) as messages, each a varint number and an envelope (task.ts)
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
@@ -28,7 +28,7 @@
  *   indexPage  (21) the values of a page of objects in some of these indexes
  *   recount    (22) counts a page of objects by their versions
  *   alarms     (25) task outcomes, each also with the provenance of the alarm that it sets: outcome.ts
- *   freeze     (26) the orders of a split: split.ts, as are the next two
+ *   freeze     (26) the steps of a split: split.ts, as are the next two
  *   thaw       (27)
  *   retire     (28)
  *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
@@ -92,7 +92,7 @@ export const OUTCOME_KINDS: readonly number[] = [
   EntryKind.AlarmOutcomes,
 ];
 
-/** The feature level of a shard without an entry that raises it, and the later ones that this version knows. */
+/** The feature level of a shard whose log has never raised it, and some later levels. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
 export const LEVEL_3: number = FEATURES.objectsOf03;
 export const LEVEL_4: number = FEATURES.commandsOf04;

@@ -38,7 +38,7 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
   return tasks.timers > 0 || data.timers.hasHeld || data.timers.hasDue(now);
 }
 
-/** Undefined unless the object has expired. Nothing expires in a paused copy, which is there to be read. */
+/** Undefined unless the object has expired. Nothing expires in a paused restored keyspace, which exists to be read. */
 export function dueExpiryOf(machine: Expiries, stored: Stored | undefined, now: number): Expiry | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;
   if (incarnation === 0 || !hasDueTimers(machine, now)) return undefined;

@@ -1,5 +1,5 @@
 /**
- * The effects of a shard that have failed for good, and whose definition has no `failed`, and those whose object an import
+ * The effects of a shard that have failed permanently without a `failed` handler, and those whose object an import
  * has replaced. They never run again. They are kept for operators, even when their object is removed.
  * Part of the shard's replicated state, from feature level 4 on.
  *
@@ -17,13 +17,13 @@ import { bytesOf, effectNameOf } from "./task-store.js";
 /** Why and when an effect was given up. */
 export interface FinalFailure {
   readonly timeMs: number;
-  /** "refused", "replaced", or the code that `failed` would have got. */
+  /** "refused", "replaced", or the code that `failed` would have received. */
   readonly reason: string;
   readonly error: string;
 }
 
 export interface GivenUp extends Message, FinalFailure {
-  /** Rises in the order in which they were added. */
+  /** Increases in the order in which the effects were added. */
   readonly number: number;
   /** The id that its task had. */
   readonly id: number;
@@ -106,8 +106,8 @@ export class GivenUpEffects {
   }
 
   /**
-   * Removes the oldest effect of the heaviest name, so that a flood of one kind pushes out no other. The age breaks a
-   * tie, because the order of the groups is not the same after a snapshot.
+   * Removes the oldest effect of the name that uses the most, so that a flood of one kind evicts no other kind. Age
+   * breaks a tie, because the order of the groups differs after a snapshot is restored.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUp>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };

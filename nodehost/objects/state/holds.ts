@@ -1,7 +1,7 @@
 /**
  * A backup holds all shards of a keyspace, so that no message moves between them while their snapshots are pinned. A
- * shard that holds refuses deliveries from other shards, and they wait in their outboxes. Part of the shard's
- * replicated state.
+ * held shard refuses deliveries from other shards, and they wait in their outboxes. Part of the shard's replicated
+ * state.
  *
  * Invariant: a hold is `Released` only if the shard refused every delivery from its beginning to its release. Ended
  * holds are remembered, so that a repeated request neither begins one again nor gets another answer.
@@ -26,7 +26,7 @@ export function activeHold(holds: Holds): Hold | undefined {
   return last?.state === HoldState.Active ? last : undefined;
 }
 
-/** Begins a hold, which breaks the active one, or ends the active one. */
+/** Applies a hold entry. It either begins a new hold, which breaks any active one, or ends the active hold. */
 export function withHold(holds: Holds, hold: Hold): Holds {
   const active = activeHold(holds);
   if (hold.state !== HoldState.Active) {

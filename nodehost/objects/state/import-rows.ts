@@ -27,7 +27,7 @@ export interface HeldObject {
 
 export class ImportRows {
   readonly #rows: Table<string>;
-  /** These counts spare a shard without such rows any lookup in the table. */
+  /** With these counts, a shard without such rows needs no lookup in the table. */
   #heldCount: number;
   #askerCount: number;
 
@@ -67,7 +67,7 @@ export class ImportRows {
     if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectOf(object))) this.#heldCount -= 1;
   }
 
-  /** Empty if the import has noted nothing. */
+  /** Empty if the import has recorded no progress. */
   progress(id: string): string {
     return this.#rows.get(IMPORTS, id) ?? "";
   }

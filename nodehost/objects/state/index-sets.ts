@@ -1,6 +1,6 @@
 /**
- * The indexes of a shard from feature level 4 on, where each is kept, filled and dropped by itself. Part of the
- * replicated state, in these prefixes of the table of rows (shard-data.ts):
+ * The indexes of a shard from feature level 4 on, where each index is kept, built ("filled") and dropped independently.
+ * Part of the replicated state, in these prefixes of the table of rows (shard-data.ts):
  *
  *   indexSets  type → IndexSet
  *   entries    start of an index, value, object key → nothing
@@ -26,11 +26,14 @@ export interface StoredIndex {
   readonly isPlain: boolean;
   /** The keys of its entries begin with this. */
   readonly start: string;
-  /** Checksum of the text of its function; 0 until a replica has told it. */
+  /** Checksum of the text of its function; 0 until a replica has declared it. */
   readonly checksum: number;
-  /** The key at which the fill goes on; undefined once it is done. */
+  /** The key at which the fill continues; undefined once it is done. */
   readonly next: string | undefined;
-  /** `find` may use it. That holds during a fill only for an index of level 3 that has left objects out. */
+  /**
+   * True if `find` may use the index. During a fill, that holds only for an adopted index of level 3 that has left
+   * objects out.
+   */
   readonly isReady: boolean;
   /** Objects that the fill has passed. */
   readonly filled: number;
@@ -50,7 +53,7 @@ export interface IndexOwner {
   readonly objects: Table<Stored>;
   readonly rows: Table<string>;
   newId(): number;
-  /** Has the entries that begin with `start` removed in the background. */
+  /** Schedules the background removal of the entries that begin with `start`. */
   discard(start: string): void;
   setEntries(stored: Stored, entries: readonly string[]): void;
   onMaintenanceDue(): void;
@@ -89,7 +92,10 @@ export class IndexSets {
     return `${JSON.stringify(key)}: ${new TextDecoder().decode(reason)}`;
   }
 
-  /** Takes over indexes of level 3 with their entries. Which objects these have left out is not known, so a fill looks. */
+  /**
+   * Adopts indexes of level 3 with their entries. It is not known which objects they have left out, so such an index is
+   * filled again to find them.
+   */
   adopt(type: string, { version, indexes }: IndexSet): void {
     const adopted = indexes.map((index) => (index.failed === 0 ? index : { ...index, next: "", filled: 0, failed: 0 }));
     this.#store(type, { version, indexes: adopted });
@@ -143,7 +149,10 @@ export class IndexSets {
     if (none !== undefined) this.index(stored, stored.refs?.entries ?? [], none);
   }
 
-  /** An object that has changed since the page was read has got its entries with that change. */
+  /**
+   * Applies a page of a fill. It skips an object that has changed since the page was read, because that change has
+   * already indexed it.
+   */
   fill({ type, starts, step, objects }: IndexPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];
     const isDue = ({ start, next }: StoredIndex) =>

@@ -2,9 +2,9 @@
  * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and
  * its tasks (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
  *
- * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
- * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
- * so an object that was removed and made again never has an old one. States are never changed in place.
+ * Invariants: an outcome "fits", and is applied, only if its object still has the revision on which the commands ran,
+ * none of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last
+ * change, so an object that was removed and made again never has an old one. States are never changed in place.
  */
 
 import { crc32 } from "node:zlib";
@@ -87,22 +87,25 @@ import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } fr
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
-/** The result of a delivery to a shard that holds. */
+/** The result of a delivery to a shard that a backup holds. */
 export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
-/** How replicas apply one kind of entry. Only `isUpkeep` may change after a release, because no replica applies it. */
+/**
+ * How replicas apply one kind of entry. Only `isUpkeep` may change after a release, because it affects which entries
+ * are proposed, and not how they are applied.
+ */
 interface EntryRule {
-  /** A shard whose feature level lacks this takes the entry for malformed. Default: every shard applies it. */
+  /** A shard whose feature level lacks this treats the entry as malformed. Default: every shard applies it. */
   readonly needs?: ShardFeature;
   /**
-   * The entries that a frozen shard applies: "all" change nothing that a child inherits, or seal the shard. "own" are
-   * the deliveries of a draining shard to itself. Default: none.
+   * Whether a frozen shard applies the entry. "all": always, because the entry changes nothing that a child inherits,
+   * or seals the shard. "own": only if it is a draining shard's delivery to itself. Default: never.
    */
   readonly frozen?: "all" | "own";
   /**
-   * A full disk takes the entry. Its size is bounded by what the shard holds already, and without it the shard would
-   * stand still or repeat work.
+   * The entry is accepted even on a full disk. Its size is bounded by what the shard already holds, and without it the
+   * shard would stall or repeat work.
    */
   readonly isUpkeep?: true;
   /** `r` is just after the kind. Returning nothing means `ALL_APPLIED`. */
@@ -127,18 +130,18 @@ export interface MachineListener extends TaskListener {
   onVersions(): void;
   /** Called when there are indexes to fill, or rows to remove. */
   onMaintenanceDue(): void;
-  /** Called when a snapshot has replaced the whole state, or a new level all tasks. */
+  /** Called when a snapshot has replaced the whole state, or a new feature level has replaced all tasks. */
   onRestored(): void;
   /** Called when an entry has frozen, thawed, retired or resumed the shard. */
   onShardState(): void;
   onClosed(): void;
 }
 
-/** What a task, a sent message or a client with stored answers takes of the heap besides its counted size. */
+/** The heap overhead of a task, a sent message or a client with stored answers, besides its counted size. */
 const WORK_HEAP_BYTES = 300;
 /**
- * The weight of an outcome in the log besides its bytes, and the further weight if its object had to be decoded or made.
- * Such an outcome takes ten times as long to apply. Higher weights would shorten restarts, and cost more snapshots.
+ * The replay cost of an outcome besides its bytes, and the extra cost if its object had to be decoded or created. Such
+ * an outcome takes ten times as long to apply. Higher values would shorten restarts, but cause more snapshots.
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
@@ -460,7 +463,10 @@ export abstract class ShardMachine {
     this.#split = { ...this.#split, ...sealed, sealedLevel: this.#level };
   }
 
-  /** The last message number stays. Without it, a courier whose delivery returns late would rewind its target. */
+  /**
+   * Clears a retired shard, but keeps its last message number. Otherwise a courier whose delivery returns late would
+   * conclude that the shard was restored, and rewind its target.
+   */
   #dropObjects(): void {
     const { lastNumber } = this.#outbox;
     this.clear();
@@ -586,7 +592,7 @@ export abstract class ShardMachine {
   ): Stored {
     const state = readState(stateChange, before, reader, end);
     if (version !== before?.version) this.#noteWritten(type, version);
-    // The table has the string of the key already.
+    // Reuse the key string that the table already holds.
     return new Stored({ type, key: before?.key ?? key, revision: this.#index, version, size }, state);
   }
 
@@ -609,7 +615,7 @@ export abstract class ShardMachine {
     return new ShardData(tables, listener, shardSupports(level, "rowVersions"));
   }
 
-  /** The number of reads that have met damage on disk. */
+  /** The number of reads that have hit damage on disk. */
   get damagedReads(): number {
     return 0;
   }
@@ -687,7 +693,7 @@ export abstract class ShardMachine {
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
     this.#holds = head.holds;
-    // The first snapshot of a child also names the suspects of its sibling.
+    // Filter the suspects, because the first snapshot of a child also lists those of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);

@@ -20,7 +20,7 @@ import { bytesOf } from "./task-store.js";
 
 export type SentMessage = Envelope & { readonly number: number };
 
-/** Numbers follow the time, so that a shard that was restored from a backup uses none a second time. */
+/** Message numbers are derived from the time, so that a shard that was restored from a backup never reuses one. */
 const NUMBERS_PER_MS = 1000;
 
 export class Outbox {
@@ -57,7 +57,7 @@ export class Outbox {
   }
 }
 
-/** No spread, which would give each copy a hidden class of its own in Node 20. */
+/** Avoids spread syntax, which in Node 20 would give each copy its own hidden class. */
 function numbered(number: number, envelope: Envelope): SentMessage {
   const { kind, type, key, name, args, provenance } = envelope;
   if (kind === TaskKind.Message) return { kind, type, key, name, args, provenance, number };

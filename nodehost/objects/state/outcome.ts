@@ -64,7 +64,7 @@ export interface Outcome {
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
-  /** That of the new alarm. From feature level 4 on. */
+  /** The provenance of the new alarm. From feature level 4 on. */
   readonly alarmProvenance?: Provenance | undefined;
   /** From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
@@ -91,7 +91,7 @@ export class AnsweredCall implements CallId {
   readonly confirmed: number;
   readonly kind: number;
   readonly code: string;
-  /** One character per byte: a text costs less than an array. */
+  /** One character per byte, because a string takes less memory than an array. */
   readonly value: string;
   /** Log index of the entry. */
   readonly index: number;
@@ -166,7 +166,7 @@ export class EntryReader {
   readonly #hasTaskChanges: boolean;
   readonly #hasAlarmProvenance: boolean;
   readonly #shared: (type: string) => string;
-  /** The last one that was read. Most outcomes have the same, and then need no new string. */
+  /** The type of the previous outcome. Most outcomes have the same type, and then need no new string. */
   #type = "";
   #source: Source;
   readonly timeMs: number;

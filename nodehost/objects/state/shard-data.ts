@@ -82,7 +82,7 @@ export function memoryTables(cache: SlotCache): MemoryTables {
 /** The indexes of one type at feature level 3. */
 export interface IndexState extends Declaration {
   readonly id: number;
-  /** The key at which the fill goes on; undefined once it is done. */
+  /** The key at which the fill continues; undefined once it is done. */
   readonly next: string | undefined;
   /** Objects that the fill has passed. */
   readonly filled: number;
@@ -91,7 +91,7 @@ export interface IndexState extends Declaration {
   readonly error: string;
 }
 
-/** The rows under one number. */
+/** The rows of one collection id. */
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
 export interface Staged extends Rows {
@@ -273,7 +273,10 @@ export class ShardData {
     this.#objects.delete(stored.type, stored.key);
   }
 
-  /** Only at level 3. An object that has changed since the page was read has got its entries with that change. */
+  /**
+   * Applies a page of a fill, at level 3 only. It skips an object that has changed since the page was read, because
+   * that change has already indexed it.
+   */
   fill({ type, id, from, next, objects, ...declaration }: Fill): void {
     if (this.#keepsVersions) return;
     if (id === 0) this.#declare(type, declaration);
@@ -290,7 +293,7 @@ export class ShardData {
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
   }
 
-  /** A part counts only if it is the next one, so a repeated one changes nothing. */
+  /** Stores one part of staged rows. Only the next part in sequence is accepted, so a repeated part changes nothing. */
   stage({ id, part, timeMs, rows }: Stage): void {
     const known = this.staged(id);
     if (part !== (known?.parts ?? 0)) return;
@@ -313,7 +316,7 @@ export class ShardData {
     }
   }
 
-  /** Sweeps then remove the segments of a change log that was turned off. */
+  /** Marks the segments of a change log that was turned off as garbage, for later sweeps to remove. */
   discardChanges({ keyStart }: ChangeLog): void {
     this.#addGarbage(CHANGES, keyStart);
   }
@@ -426,7 +429,7 @@ export class ShardData {
   }
 }
 
-/** True if a shard with the indexes `old` must change over to these. */
+/** True if a shard with the indexes `old` must switch to these. */
 export function replaces({ version, names }: Declaration, old: Declaration | undefined): boolean {
   if (old === undefined) return names.length > 0;
   if (version !== old.version) return version > old.version;

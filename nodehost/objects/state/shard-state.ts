@@ -8,9 +8,9 @@
  *                               ◄──────────  or draining ► sealed    if sealed
  *                                  thaw
  *
- * A copy is paused until an operator resumes it, because the original may have run its tasks already. The pause is the
- * row of shard 0, which never sends, in the map of received message numbers. So it fits into the snapshots of every
- * version, and a rewind of that row ends it. The phases of a frozen shard are in split.ts.
+ * A restored copy is paused until an operator resumes it, because the original may have run its tasks already. The
+ * pause is stored in the map of received message numbers, under shard 0, which never sends. That way it fits into the
+ * snapshots of every version, and a rewind of that row ends it. The phases of a frozen shard are in split.ts.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { rewindEntry } from "./entry.js";

@@ -43,7 +43,7 @@ import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js"
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
-/** Small objects of this size together are written or read in less than a millisecond. */
+/** This many bytes of small objects take less than a millisecond to write or read. */
 export const PIECE_BYTES = 16 * 1024;
 
 /** The parts after the head, in their order. */
@@ -88,7 +88,7 @@ export interface MachineOptions {
   readonly cache?: SlotCache;
 }
 
-/** Each write to the sink of a host ends a step of sliced work. */
+/** Writes a snapshot in pieces. Each write to a host's sink ends a time slice, so that other work can run. */
 export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
@@ -180,7 +180,7 @@ export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent
 /** Gets the content of a frame as in `FrameListener`, and must check that it reads exactly up to `end`. */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
-/** With `objectFrame` in place of `object`, no view and no reader is allocated for each object. */
+/** With `objectFrame` instead of `object`, no view and no reader is allocated for each object. */
 export type BulkParts = Omit<SnapshotParts, "object"> & { readonly objectFrame: ReadFrame };
 
 /** Throws MalformedError if the stream is not a complete snapshot. */

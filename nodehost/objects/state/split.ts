@@ -9,7 +9,7 @@
  *   children  varint count, each a varint shard and a varint first slot
  *
  * Invariants: only an entry ends a freeze, never a timer. From the seal on, nothing changes that a child inherits. The
- * split id never goes back, so an order that arrives late changes nothing. A retired shard stays retired.
+ * split id never goes back, so a request that arrives late changes nothing. A retired shard stays retired.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
@@ -32,16 +32,22 @@ export const SplitPhase = {
 } as const;
 
 export interface SplitState {
-  /** The last split of which the shard has had an order; 0 if there was none. */
+  /** The last split for which the shard has applied a request; 0 if there was none. */
   readonly splitId: number;
   readonly phase: number;
-  /** While it drains: its own id, by which it knows its messages to itself. */
+  /** While the shard drains: its own id, with which it recognizes its messages to itself. */
   readonly shardId: ShardId;
   /** Log index of the entry that has sealed it. */
   readonly sealedIndex: number;
-  /** The versions of its replicas at that index. Its own go on changing, because they choose the runner. */
+  /**
+   * The replicas' versions at the sealed index. The shard's own announcements keep changing, because they choose the
+   * runner.
+   */
   readonly announced: Announcements;
-  /** While it is sealed: its feature level at that index. Its own may rise while its hosts make the children. */
+  /**
+   * While the shard is sealed: its feature level at the sealed index. Its current level may rise while its hosts create
+   * the children.
+   */
   readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
 }
@@ -59,7 +65,10 @@ export const NEVER_SPLIT: SplitState = {
 /** The result of an entry that a frozen shard has refused. It has changed nothing. */
 export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
 
-/** Added to the replicas of a parent in claims and announcements, so that no replica of a child takes one for itself. */
+/**
+ * Added to a parent's replica ids in claims and announcements, so that no replica of a child mistakes one for its own
+ * id.
+ */
 const INHERITED_RUNNER = 2 ** 52;
 
 /** True if a draining shard has sent this delivery to itself. `r` is at the sending shard, and stays there. */
@@ -74,7 +83,7 @@ export function takesMessagesOf({ phase, shardId }: SplitState, from: ShardId): 
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
 
-/** The state after an entry of one of the three kinds. It is the same object if the order changes nothing. */
+/** The state after a freeze, thaw or retire entry. It is the same object if the entry changes nothing. */
 export function afterOrder(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
@@ -100,7 +109,7 @@ export function isRetired({ split }: { readonly split: SplitState }): boolean {
   return split.phase === SplitPhase.Retired;
 }
 
-/** The child of a retired shard that has got this key. */
+/** The child of a retired shard that now owns this key. */
 export function childOf({ children }: SplitState, key: string): ShardId {
   const slot = slotOf(key);
   return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;

@@ -81,13 +81,13 @@ export interface CollectionHead {
   readonly born: number;
   /** Number of rows. */
   readonly size: number;
-  /** The last key that `append` must not use. */
+  /** The highest integer key that was used. `append` continues above it. */
   readonly last: number;
 }
 
 /**
- * The version that counts for its rows and work that were stored without one. It is the version that the object had when
- * it got the first of them, or when its shard reached feature level 4.
+ * The version that applies to the object's rows and work that were stored without one. It is the version that the
+ * object had when it got the first of them, or when its shard reached feature level 4.
  */
 export function baseVersionOf(stored: Stored): number {
   return stored.refs?.baseVersion || stored.version;
@@ -205,7 +205,7 @@ export function objectKind(): ObjectKind<Stored> {
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
     leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipTree(readerOf(content)) : 0),
-    // This decodes the state, so that its first use cannot make it heavier than the cache has counted.
+    // Reading `state` decodes it, so that its first use cannot make it larger than the cache has counted.
     memoryOf({ key, state, refs }) {
       const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
       return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };
@@ -229,8 +229,9 @@ export function bytesOfRow(value: string): Uint8Array {
 }
 
 /**
- * The version that wrote a row. Most rows have that of `baseVersionOf` their object, and store none. From feature level
- * 4 on, any other begins with U+00FF, the version in decimal digits and a space. No encoded value begins like that.
+ * Marks a row that stores the version that wrote it. Most rows have their object's `baseVersionOf`, and store none.
+ * From feature level 4 on, any other row begins with U+00FF, the version in decimal digits, and a space. No encoded
+ * value begins like that.
  */
 const MARK = "\u00ff";
 

@@ -6,7 +6,7 @@
  *            on, kind 8 cancels the effects whose task has this name
  *   fire     varint time. The first timers that are due then become tasks
  *   effects  varint replica; varint count, claims; varint count, reports; from feature level 4 on possibly a stall
- *   stall    varint milliseconds, varint time until which the lease makes room for it
+ *   stall    varint milliseconds, varint time until which the lease is extended for it
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
  *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
@@ -45,13 +45,13 @@ export interface Claim {
 export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
-  /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due at once. */
+  /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due immediately. */
   readonly requeuedBy?: number | undefined;
-  /** The effect has failed for good, and has no `failed`. */
+  /** Set if the effect has failed permanently, and has no `failed` handler. */
   readonly givenUp?: FinalFailure | undefined;
 }
 
-/** The event loop of a host has stood still while it ran attempts. */
+/** A stall of a host's event loop while it ran attempts. */
 export interface Stall {
   readonly ms: number;
   readonly untilMs: number;
@@ -84,7 +84,7 @@ export function readTaskChange(r: ValueReader): TaskChange {
   if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
     throw new MalformedError(`invalid change of a task: kind ${kind}, time ${time}`);
   }
-  // The stored kind of an effect always starts one.
+  // A stored kind of Effect always starts an effect, even with time 0. Cancellations are stored as CANCEL_EFFECTS.
   const dueMs = time > 0 ? time - 1 : stored === TaskKind.Effect ? 0 : null;
   return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }

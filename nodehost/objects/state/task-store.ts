@@ -3,7 +3,7 @@
  * shard's replicated state.
  *
  * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
- * counts once however often it runs.
+ * takes effect once, however often it runs.
  */
 
 import { assertNever } from "../../../shared/assert.js";
@@ -51,7 +51,10 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
   stopped: number;
 }
 
-/** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
+/**
+ * The due time of a stopped task, which runs again only after an operator's retry or a change of its code. It is the
+ * highest time of a Date.
+ */
 export const NEVER_MS = 8.64e15;
 /** The time of a task that runs when a host has its version (run/gate.ts). */
 export const AWAITS_VERSION_MS = NEVER_MS - 2;
@@ -83,7 +86,7 @@ export class TaskStore {
   readonly effectBudget = new EffectBudget();
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
-  /** Tasks that were running when a process ended, with the id of the first such process (crash-guard.ts). */
+  /** Tasks that were running when a process crashed, with the id of the first such process (crash-guard.ts). */
   suspects = new Map<number, number>();
   #messageBytes = 0;
   #parkedBytes = 0;
@@ -136,7 +139,7 @@ export class TaskStore {
     return this.#parked;
   }
 
-  /** Tasks that are not tried again, because they ended a host (crash-guard.ts). */
+  /** Tasks that are not tried again, because they crashed a host (crash-guard.ts). */
   get stopped(): ReadonlySet<Task> {
     return this.#stopped;
   }
@@ -181,12 +184,15 @@ export class TaskStore {
     }
   }
 
-  /** The attempt of this effect still runs. Nothing changes. */
+  /** Handles a repeated claim, which says that the attempt still runs. It changes no state. */
   renew(task: Task): void {
     this.#listener?.onTask(task);
   }
 
-  /** Changes an effect. It keeps its id over all attempts, so that a host that it has ended can name it. */
+  /**
+   * Changes an effect. It keeps its id over all attempts, so that a host that it has crashed can identify it after a
+   * restart.
+   */
   replace(
     old: EffectTask,
     changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner" | "uncounted">>,
@@ -223,7 +229,7 @@ export class TaskStore {
     this.#track(task, 1);
   }
 
-  /** Enters the task into the other maps and sums, or takes it out. */
+  /** Adds the task to the other maps and sums, or removes it from them. */
   #track(task: Task, change: 1 | -1): void {
     switch (task.kind) {
       case TaskKind.Message:

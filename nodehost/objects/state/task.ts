@@ -44,7 +44,7 @@ export interface Completion {
 }
 
 interface Work extends Message {
-  /** Every task has one from feature level 4 on. Messages on their way may lack it. */
+  /** Every task has one from feature level 4 on. Messages in flight may lack it. */
   readonly provenance?: Provenance | undefined;
 }
 
@@ -103,7 +103,7 @@ export type Envelope = PlainMessage | Ask | Reply;
 /** A task before it has an id and a time (task-store.ts). */
 export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 
-/** The fields of all extensions, for copies that give several kinds one hidden class. */
+/** The fields of all extensions. Copying all of them gives several kinds of tasks the same hidden class in V8. */
 export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
 export function plainMessage({ type, key, name, args }: Message, provenance?: Provenance): PlainMessage {

@@ -28,7 +28,7 @@ export interface Timer extends Message {
 export class TimerRows {
   readonly #rows: Table<string>;
   readonly #writer = new ValueWriter();
-  /** No timer is due before this time. If it is exact, one is due at it. */
+  /** A lower bound for the time of the first timer. If `#isExact` is true, a timer is due exactly then. */
   #earliestMs = 0;
   #isExact = false;
   #heldCount: number;
@@ -42,7 +42,7 @@ export class TimerRows {
     return this.#heldCount > 0;
   }
 
-  /** With those of removed objects that are not freed yet. */
+  /** The number of timers, including those of removed objects that are not freed yet. */
   get count(): number {
     return this.#rows.counts().get(TIMERS) ?? 0;
   }
@@ -56,7 +56,10 @@ export class TimerRows {
     return this.#earliestMs;
   }
 
-  /** Reads the table only when the time of the first timer has come, and that timer is gone. */
+  /**
+   * True if a timer is due. It reads the table only if the cached earliest time has come, and that timer has been
+   * removed.
+   */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;
   }

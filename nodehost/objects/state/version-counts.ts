@@ -1,6 +1,7 @@
 /**
- * How many objects each version of a type has written last, from feature level 4 on. So older code can tell at once how
- * many objects it must refuse. Part of the replicated state, in these prefixes of the table of rows (shard-data.ts):
+ * How many objects each version of a type has written last, from feature level 4 on. So older code can tell immediately
+ * how many objects it must refuse. Part of the replicated state, in these prefixes of the table of rows
+ * (shard-data.ts):
  *
  *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
  *   census    type → the first key that is not counted yet, for objects from before level 4
@@ -13,7 +14,7 @@ import type { Table } from "../table/port.js";
 import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
 
 const VERSIONS = "versions";
-/** The stored prefix of the rows that say how far a recount has got. */
+/** The stored prefix of the rows that hold the progress of a recount. */
 const RECOUNT = "census";
 /** These numbers decide what an entry does, so they must not change. */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
