@@ -1,9 +1,10 @@
 /**
- * The tables of one replica in one LMDB. Their changes are written behind, in one transaction with the record of table
- * 0: a value (value.ts) with the version of this layout, whether the store is complete, and the totals of each table.
+ * The tables of one replica in one LMDB. Their changes are committed in the background, in one transaction with the
+ * summary record in table 0. That record is a value (value.ts) with the version of this layout, whether the store is
+ * complete, and the totals of each table.
  *
- * Invariant: LMDB holds the tables as they were at one call of `write`, unless its record says that they are not
- * complete. Then a snapshot was being restored, and the next start drops everything.
+ * Invariant: LMDB holds the tables as they were at one call of `write`, unless the summary says that they are not
+ * complete. In that case a snapshot was being restored, and the next start drops everything.
  */
 
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -32,7 +33,10 @@ const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 const SUMMARY = nameOf(0, "", "");
 /** Records that are checked between two turns of the event loop. */
 const CHECKED_RECORDS = 2_000;
-/** Free pages that only deletions may use, in bytes and as a share of the file. A commit copies each page it changes. */
+/**
+ * Free pages that are reserved for deletions, in bytes and as a share of the file. Even a deletion needs them, because
+ * a commit copies each page that it changes.
+ */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 /** A larger store is read ahead even while it seems cached, because catching up later would stall its scan for too long. */
 const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
@@ -77,7 +81,10 @@ export class DiskStore {
     this.#cache = cache;
   }
 
-  /** Reads all records only if it is suspect. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
+  /**
+   * Opens the store, and verifies all records only if the file is suspect. Rejects with DL_ERR_LOGDB_CORRUPT,
+   * DL_ERR_VERSION or DL_ERR_DISK_FULL.
+   */
   static open(directory: string, cache: SlotCache, onDamage: OnDamage, open = lmdbOpener({})): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
@@ -143,8 +150,8 @@ export class DiskStore {
   }
 
   /**
-   * Takes the changes, and resolves when they are durable. It does so at once unless the disk was full, and calls
-   * `prepare` just before. One runs at a time. It may be repeated if it fails.
+   * Commits the changes, and resolves when they are durable. It collects them synchronously unless the disk was full,
+   * and calls `prepare` just before. Calls must not overlap. A failed call may be retried.
    */
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];
@@ -165,7 +172,10 @@ export class DiskStore {
     for (const finish of finishes) finish();
   }
 
-  /** Drops all tables in the transaction of the next `write`, so a crash leaves either state. None may be under way. */
+  /**
+   * Drops all tables in the transaction of the next `write`, so a crash leaves either the old or the new state. No
+   * write may be in flight.
+   */
   discard(): void {
     this.#release();
     this.#records.areDiscarded = true;

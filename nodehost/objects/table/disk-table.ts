@@ -2,8 +2,8 @@
  * A table in LMDB, with slots in memory in front of it. A slot is either clean, and then in the cache, or changed. A
  * value is encoded only when it is written, so an object that changes often costs what it costs in memory.
  *
- * Invariant: a changed slot stays in memory until a transaction with its present value is durable. So it does not
- * matter whether a read of LMDB sees a transaction that is under way.
+ * Invariant: a changed slot stays in memory until a transaction with its current value is durable. So it does not
+ * matter whether a read of LMDB sees a transaction in flight.
  */
 
 import type { KeyRange } from "../../../shared/objects/order.js";
@@ -16,7 +16,9 @@ import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
-/** Weight of a change besides its value, which is too costly to measure at every change. */
+/**
+ * The memory that a change is assumed to take besides its value. Measuring it at every change would be too expensive.
+ */
 const CHANGE_BYTES = 400;
 
 /** The number of keys under each prefix of a table, and the sum of its hashes. */
@@ -29,7 +31,7 @@ class Prefix<Value> {
   readonly name: string;
   readonly kind: ValueKind<Value>;
   readonly slots = new Map<string, Slot<Value>>();
-  /** The keys of the changed slots that exist, and that LMDB may lack or a gap may cover. */
+  /** The keys of changed slots that exist. LMDB may not have them yet, or a gap may hide them. */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
   readonly gaps = new KeyGaps();
@@ -51,7 +53,7 @@ class Slot<Value> extends CachedSlot {
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
-  /** It had passed its trial in the cache when it was changed. */
+  /** True if the slot had passed its trial in the cache (slot-cache.ts) when it was changed. */
   wasKept = false;
   isChanged = false;
   isAdded = false;
@@ -247,7 +249,7 @@ export class DiskTable<Value> implements Table<Value> {
           this.#changedBytes += slot.changeBytes;
           continue;
         }
-        // A hash may have been asked for while the slot had another value for a time.
+        // The hash may have been computed while the slot temporarily had another value.
         if (slot.hashed !== value) this.totals();
         this.#changed.delete(slot);
         if (slot.isAdded) slot.prefix.added.delete(slot.key);
@@ -259,7 +261,7 @@ export class DiskTable<Value> implements Table<Value> {
     };
   }
 
-  /** Gives its part of the cache back. The table must not be used again. */
+  /** Removes its slots from the cache. The table must not be used again. */
   release(): void {
     for (const { slots } of this.#prefixes.values()) for (const slot of slots.values()) this.#place.cache.delete(slot);
     this.#prefixes.clear();

@@ -1,7 +1,10 @@
-/** What values take in memory while they rest, and the sums of a table. */
+/** The memory that values take in their stored form, and its totals for a table. */
 import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 
-/** What an entry takes of the heap besides its value and the characters of its key: its places in map and order. */
+/**
+ * The heap overhead of an entry besides its value and the characters of its key: its slots in the map and the sorted
+ * keys.
+ */
 const ENTRY_HEAP_BYTES = 80;
 /** The same for an entry of a page (pages.ts): its head, and its share of the page's own heap. */
 const PAGED_HEAP_BYTES = 10;
@@ -16,13 +19,13 @@ export class Footprints implements Footprint {
   gapBytes = 0;
   outsideBytes = 0;
 
-  /** `sign` is 1 for what comes, and -1 for what goes. */
+  /** `sign` is 1 to add the key, and -1 to remove it. */
   addKey({ length }: string, sign: number, isPaged = false): void {
     this.encodedBytes += sign * length;
     this.heapBytes += sign * ((isPaged ? PAGED_HEAP_BYTES : ENTRY_HEAP_BYTES) + length);
   }
 
-  /** A value that rests as a string with one character per byte. */
+  /** Counts a value that is stored as a string with one character per byte. */
   addString(length: number, sign: number): void {
     this.encodedBytes += sign * length;
     this.heapBytes += sign * length;

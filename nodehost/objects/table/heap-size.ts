@@ -12,9 +12,9 @@ const HEADER = 16;
 /** A number that is not a small integer has a box of 16 bytes, except in some arrays of numbers. */
 const BOX = 12;
 const ARRAY = 32;
-/** An array that grows gets room for half as many elements again, and this number more. */
+/** An array that grows reserves half its length again, plus this many elements. */
 const SPARE_ELEMENTS = 16;
-/** An object has room for `INLINE_FIELDS`. With more than `FAST_FIELDS` it becomes a hash table. */
+/** An object has space for `INLINE_FIELDS` fields. With more than `FAST_FIELDS`, it becomes a hash table. */
 const OBJECT = 56;
 const INLINE_FIELDS = 4;
 const FAST_FIELDS = 19;
@@ -22,7 +22,10 @@ const HASH_TABLE = 64;
 const HASH_ENTRY = 24;
 /** The hidden class for a name that other objects do not have. */
 const HIDDEN_CLASS = 120;
-/** Integer keys below these are stored as in an array, however few they are: the first one, and all. */
+/**
+ * V8 stores integer keys densely, as in an array, if the first key is below `DENSE_FIRST` and the last is below
+ * `DENSE_LAST`, however few there are.
+ */
 const DENSE_FIRST = 1_024;
 const DENSE_LAST = 5_000;
 const COLLECTION = 72;
@@ -36,7 +39,7 @@ const KNOWN_NAMES_MAX = 4_096;
 const KNOWN_NAME_CHARS_MAX = 64;
 const TWO_BYTES = /[\u0100-\uffff]/;
 
-/** What is found besides the bytes in the heap, while values are measured. */
+/** Accumulates everything except the heap bytes while values are measured. */
 interface Tally {
   readonly names: Set<string>;
   gapBytes: number;

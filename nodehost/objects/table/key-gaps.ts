@@ -1,13 +1,13 @@
 /**
- * Lets a scan jump over deleted keys. The keys of a sorted source cannot be removed at once, so a reader hides them. A
- * scan remembers each run of hidden keys as a gap, and later scans go on behind it. So taking the first key again and
- * again costs the same each time.
+ * Lets a scan skip deleted keys. Keys cannot be removed from a sorted source immediately, so a reader hides them. A
+ * scan remembers each run of hidden keys as a gap, and later scans continue after it. Without that, repeatedly taking
+ * and deleting the first key would take quadratic time.
  *
  * Invariants: gaps do not overlap. The owner calls `reveal` or `clear` when a key in a gap must be found in the source.
  */
 import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
-/** The keys from `from` up to, but without, `to`. */
+/** The keys from `from` (inclusive) to `to` (exclusive). */
 interface Gap {
   readonly from: string;
   readonly to: string;
@@ -50,7 +50,7 @@ export class KeyGaps {
     if (run !== undefined) this.#add(run);
   }
 
-  /** The key is not hidden any more. */
+  /** Call it when the key is no longer hidden. */
   reveal(key: string): void {
     const gap = this.#around(key);
     if (gap === undefined) return;
@@ -80,7 +80,7 @@ export class KeyGaps {
     return undefined;
   }
 
-  /** Replaces the gaps that begin within it. */
+  /** Adds a gap, and replaces the gaps that begin within it. */
   #add(gap: Gap): void {
     if (gap.from >= gap.to) return;
     for (const from of [...this.#starts.within(gap)]) if (from !== gap.from) this.#delete(from);

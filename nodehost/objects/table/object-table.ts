@@ -1,11 +1,13 @@
 /**
- * A table in memory whose values rest encoded, as strings with one character per byte. A tree of JavaScript values takes
- * several times as much heap, and every garbage collection has to visit each of its parts. So a value is decoded only
- * when it is used, and stays so in a `SlotCache`. It is encoded again when the cache evicts it, or for a view. Small
- * values share their strings (pages.ts).
+ * A table in memory whose values are stored encoded, as strings with one character per byte. A tree of JavaScript
+ * values takes several times as much heap, and every garbage collection has to visit each of its parts. So a value is
+ * decoded only when it is used, and stays decoded while it is in a `SlotCache`. It is encoded again when the cache
+ * evicts it, or for a view. Small values share their strings (pages.ts). The form that a value has outside the cache is
+ * its "resting" form.
  *
- * Invariants: no reader can tell in which form a value rests. A value whose string would save next to no heap, as with
- * a Uint8Array or a long text, rests as a tree. `footprint` counts each value as it rests; the cache counts the rest.
+ * Invariants: no reader can tell a value's resting form. If encoding would save almost no heap, as with a Uint8Array or
+ * a long string, the resting form is the tree. `footprint` counts each value in its resting form, and the cache counts
+ * the additional memory.
  */
 
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
@@ -23,8 +25,8 @@ const SLOT_BYTES = 150;
 /** Up to this size no tree is much smaller than its string, so the tree is not measured. */
 const SMALL_BYTES = 256;
 /**
- * A tree rests as it is unless it is this many times as large as its string. A change of form doubles a value while a
- * view holds the other form, so it must be worth that.
+ * A value stays a tree unless the tree is at least this many times as large as its string. Changing the form doubles a
+ * value's memory while a view holds the other form, so the saving must be worth that.
  */
 const TREE_RATIO_MAX = 1 + 1 / 64;
 /**
@@ -40,7 +42,7 @@ export interface ObjectKind<Value> extends ValueKind<Value> {
   leastHeapOf?(value: Value): number;
 }
 
-/** A value that rests as a tree. */
+/** A value whose resting form is a tree. */
 class Tree<Value> implements Footprint {
   readonly value: Value;
   readonly encodedBytes: number;
@@ -90,7 +92,9 @@ class Prefix<Value> {
     this.count -= 1;
   }
 
-  /** Lets a value rest as this tree, or else as these bytes. Returns true if it is in the pages. */
+  /**
+   * Stores a value in its resting form: as this tree, or else as these bytes. Returns true if it went into the pages.
+   */
   rest(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
     const isPaged = tree === undefined && Pages.fits(key, bytes.length);
     if (isPaged) this.pages.set(key, bytes);
@@ -108,7 +112,7 @@ class Slot<Value> extends CachedSlot {
   isPaged: boolean;
   hasChanged = false;
   value: Value;
-  /** While it is encoded as well: its string, which is empty if it is in the pages. */
+  /** Its encoded string, while that is still valid. Empty if the string is in the pages. */
   body: string | undefined = undefined;
   /** How it counts in the table's footprint: as a string of this length, or as a tree. */
   resting: number | Footprint = 0;
@@ -124,7 +128,7 @@ class Slot<Value> extends CachedSlot {
     this.isPaged = isPaged;
   }
 
-  /** Counts it as resting like this. */
+  /** Updates the table's footprint with this resting form. */
   count(resting: number | Footprint): void {
     const { kind, footprints } = this.prefix;
     const [before, bytes] = [encodedBytesOf(this.resting), encodedBytesOf(resting)];
@@ -140,7 +144,7 @@ class Slot<Value> extends CachedSlot {
 
   /**
    * Writes a small value into its page, and returns true. Most values change only once before their eviction, and their
-   * page is then still in the processor's cache. `size` is `sizeOf` the value.
+   * page is then still in the CPU cache. `size` is `sizeOf` the value.
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
@@ -248,8 +252,8 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   /**
-   * Sets a value from its encoding. It is decoded only if its tree, of at least `leastHeapBytes`, may rest. Small
-   * values load fastest in the order of their keys.
+   * Sets a value from its encoding. It is decoded only if its tree, which takes at least `leastHeapBytes`, could be its
+   * resting form. Small values load fastest in key order.
    */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];
@@ -312,7 +316,7 @@ export class ObjectTable<Value> implements Table<Value> {
     return sum;
   }
 
-  /** Gives its part of the cache back, which would otherwise keep the whole table alive. */
+  /** Removes its slots from the cache, which would otherwise keep the whole table alive. */
   release(): void {
     for (const { items } of this.#prefixes.values()) {
       for (const item of items.values()) if (item instanceof Slot) this.#cache.delete(item);
@@ -373,7 +377,7 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
   };
 }
 
-/** Undefined unless the value rests as a tree. */
+/** Returns the tree if that should be the value's resting form. */
 function treeOf<Value>(kind: ObjectKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
   if (encodedBytes <= SMALL_BYTES || !restsAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
   const memory = kind.memoryOf(value);

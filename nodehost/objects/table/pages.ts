@@ -15,9 +15,9 @@ import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 /** Each change leaves a page of garbage in V8's old generation, so pages are small. */
 const PAGE_BYTES = 1_024;
 const ENTRY_BYTES_MAX = PAGE_BYTES / 2;
-/** Between a name and its value. */
+/** The bytes between a name and its value: the 0 and the length. */
 const HEAD_BYTES = 3;
-/** V8 copies a shorter slice of a string. */
+/** V8 copies a slice that is shorter than this. A longer slice would keep its whole page alive. */
 const SLICED_CHARS = 13;
 const ESCAPED = /[^ -~]/g;
 const ESCAPE = /[^ -~]{3}/g;
@@ -37,16 +37,16 @@ interface Position {
 
 export class Pages {
   readonly #pages = new SortedKeys();
-  /** Has room for a page and an entry. */
+  /** Scratch space for a page plus one entry. */
   #buffer: Buffer | undefined;
   /** The length of the page that `append` is filling in the buffer. */
   #appended = 0;
-  /** No name is higher. */
+  /** An upper bound of all names. */
   #highest: string | undefined;
   /** The last search, until any page changes. A write reads its key first, and so needs only one search. */
   #found: Position | undefined;
 
-  /** Only such entries may be set. */
+  /** True if the entry is small enough for a page. Other entries must not be set. */
   static fits(key: string, valueBytes: number): boolean {
     const room = ENTRY_BYTES_MAX - HEAD_BYTES - valueBytes;
     return 3 * key.length <= room || nameOf(key).length <= room;
@@ -218,7 +218,7 @@ function placeOf(name: string, page: string): number {
   return at;
 }
 
-/** Divides entries that overfill a page by less than one entry into two parts that fit. */
+/** Returns where to split entries that overfill a page by less than one entry, so that both parts fit. */
 function middleOf(entries: string): number {
   let at = 0;
   while (at < entries.length / 3) at = endOf(entries, at);

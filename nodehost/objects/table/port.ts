@@ -32,7 +32,7 @@ export interface Table<Value> {
   keys(prefix: string, range: KeyRange, limit: number): string[];
   /** The number of keys under each prefix that has any. */
   counts(): Map<string, number>;
-  /** Resolves when `get` of this key will not wait for the disk. Undefined if that is likely already. */
+  /** Resolves when `get` of this key will not wait for the disk. Undefined if the key is probably in memory already. */
   prefetch(prefix: string, key: string): Promise<void> | undefined;
   /** Later changes do not show in the view. */
   view(): TableView;

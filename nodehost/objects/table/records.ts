@@ -1,6 +1,7 @@
 /**
- * The entries of a table as records of LMDB. The name of an entry sorts as its key does in JavaScript. LMDB's keys are
- * shorter than names may be, so a long name is stored under its beginning and a digest, and is itself in the value.
+ * The entries of a table as records of LMDB. The name of an entry sorts as its key does in JavaScript. A name may be
+ * too long for an LMDB key, so a long name is stored under its first bytes and a digest, and the value holds the full
+ * name.
  *
  *   name   u8 table, prefix, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
  *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
@@ -19,9 +20,11 @@ import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../lmdb/index.js
 const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
 const HEAD_BYTES = 8;
-/** V8 keeps such a name in its heap. A call into Node would first have to move it out, so a loop is faster. */
+/**
+ * V8 keeps a buffer up to this size in its heap. A native call would first have to move it out, so a loop is faster.
+ */
 const SHORT_BYTES = 64;
-/** No code unit is written with these. */
+/** These two bytes never occur in an encoded code unit. */
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
@@ -42,7 +45,10 @@ export function nameOf(table: number, prefix: string, key: string): Buffer {
   return bytes.subarray(0, writeUnits(key, bytes, end + 1));
 }
 
-/** Divides names into their parts. Most names have the prefix of the one before them, which is then not read again. */
+/**
+ * Splits names into prefix and key. Most names have the same prefix as the previous one, which is then not decoded
+ * again.
+ */
 export class NameReader {
   prefix = "";
   /** The last name, up to its key. */
@@ -105,7 +111,7 @@ function keyOf(name: Buffer): Buffer {
   return Buffer.concat([name.subarray(0, NAME_BYTES), digest.subarray(0, DIGEST_BYTES)]);
 }
 
-/** Gets the error of each read that meets damage, and returns the error to throw. */
+/** Gets the error of each read that hits damage, and returns the error to throw. */
 export type OnDamage = (error: OpError) => OpError;
 
 export class Records {
@@ -114,7 +120,7 @@ export class Records {
   readonly #prefetcher: Prefetcher;
   /** Counts the records that `all` has read. */
   #scanned = 0;
-  /** The highest key that LMDB has or is about to get; undefined unless it is being filled. */
+  /** The highest key that LMDB has or is about to get. Undefined unless records are being appended. */
   #highest: Buffer | undefined;
   /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
   areDiscarded = false;
@@ -141,7 +147,7 @@ export class Records {
     }
   }
 
-  /** Only within a batch. Without a record it deletes. */
+  /** Writes a record, or deletes it if `record` is undefined. Call it only within a batch. */
   write(name: Buffer, record: { readonly hash: number; readonly body: Uint8Array } | undefined): void {
     const key = keyOf(name);
     if (record === undefined) {
@@ -165,8 +171,8 @@ export class Records {
   }
 
   /**
-   * LMDB has no key above `highest`, so rising keys can be appended. That fills each page, where inserting leaves space
-   * for one more record. Undefined ends it.
+   * Declares that LMDB has no key above `highest`, so that ascending keys can be appended. Appending fills each page,
+   * whereas inserting leaves space for one more record. Pass `undefined` to stop appending.
    */
   appendAfter(highest: Buffer | undefined): void {
     this.#highest = highest;
@@ -207,7 +213,9 @@ export class Records {
     return this.#lmdb.db.useReadTransaction();
   }
 
-  /** Reads the pages of a record on another thread. Never rejects: the read that follows meets the same problem. */
+  /**
+   * Reads the pages of a record on another thread. Never rejects: the read that follows will report the same problem.
+   */
   prefetch(name: Buffer): Promise<void> {
     return this.#prefetcher.fetch(keyOf(name));
   }
@@ -228,7 +236,10 @@ export class Records {
     return this.#onDamage(new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" }));
   }
 
-  /** Long names with the same beginning are neighbours in the order of their digests, so they are sorted here. */
+  /**
+   * Yields the names in order. Long names with the same first bytes are stored in the order of their digests, so they
+   * are sorted here.
+   */
   *#names(start: Buffer, reverse: boolean): Generator<Buffer> {
     const long: Buffer[] = [];
     const sorted = (): Buffer[] => long.splice(0).sort((a, b) => (reverse ? b.compare(a) : a.compare(b)));

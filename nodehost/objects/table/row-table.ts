@@ -4,7 +4,7 @@ import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.
 import { type Footprint, Footprints } from "./footprint.js";
 import type { Table, TableView, ValueKind } from "./port.js";
 
-/** Reading or replacing a row costs a Map's lookup; only new keys touch the order. */
+/** Reading or replacing a row costs one Map lookup. Only adding or deleting a key updates the order. */
 interface Prefix {
   readonly rows: Map<string, string>;
   readonly order: SortedKeys;

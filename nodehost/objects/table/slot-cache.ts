@@ -1,18 +1,24 @@
 /**
- * The decoded values that tables keep, within one budget. While the cache has room it keeps new values, and later
- * evicts those that were not used lately (CLOCK). Once it is full, a new value is on trial: it stays long enough for
- * the command that needs it, and only a few are then kept (bimodal insertion). With many values in the cache, a
- * small value is also on trial unless its key was used lately.
- * So a scan or an import leaves the hot values in the cache and takes little memory,
- * and most values of a random access die in V8's young generation.
+ * A cache of decoded values for all tables, with one memory budget.
  *
- * Invariant: the slot that was added last stays at least until the next one comes, whatever the budget.
+ * - While the cache has free space, it keeps new values, and later evicts those that were not used recently (CLOCK).
+ * - Once it is full, a new value is "on trial": it stays long enough for the command that needs it, and only a few such
+ *   values are then kept (bimodal insertion).
+ * - If the cache has many values, a small new value is also on trial, unless its key was used recently.
+ *
+ * So a scan or an import leaves the hot values in the cache and takes little memory, and under random access most
+ * values die in V8's young generation.
+ *
+ * Invariant: the slot that was added last stays at least until the next one is added, regardless of the budget.
  */
 import { mix32 } from "../../../shared/codec/mix.js";
 
-/** More small values would lengthen every garbage collection, and decoding one again is cheap. */
+/**
+ * Maximum number of kept slots. More small values would lengthen every garbage collection, and decoding one again is
+ * cheap.
+ */
 const KEPT_SLOTS_MAX = 128 * 1024;
-/** Beyond this number of slots, a small value is kept only when its key comes again. */
+/** Beyond this number of slots, a small value is kept only if its key is used again. */
 const MANY_SLOTS = 8 * 1024;
 /** Size in bytes of the filter of recent keys, in which each key sets one bit. It is cleared after this many keys. */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
@@ -20,13 +26,16 @@ const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 const TRIAL = { slots: 1_024, share: 1 / 16 };
 /** The share of the slots that are kept after their trial, although the cache is full. */
 const KEPT_SHARE = 1 / 16;
-/** A slot with this many uses during its trial is kept. One command makes several. */
+/** A slot with this many uses during its trial is kept. A single command already causes several uses. */
 const HOT_USES = 8;
 /** A slot of this size is costly to decode, so one use is enough. */
 const LARGE_BYTES = 16 * 1024;
-/** Its multiples spread evenly between 0 and 1, so the choice of slots does not follow a cycle of the application. */
+/**
+ * Its multiples are spread evenly modulo 1, so the choice of slots cannot resonate with a cycle in the application's
+ * accesses.
+ */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
-/** `tidy` looks at every slot in this many calls, and evicts at most this much in one. */
+/** `tidy` visits every slot once in this many calls, and evicts at most this many bytes per call. */
 const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
 /** One key of a table. */
@@ -42,7 +51,7 @@ export abstract class CachedSlot {
 
   /** Estimates the memory that its eviction would free. It may take as long as decoding does. */
   abstract weigh(): number;
-  /** Called when the cache lets go of it. */
+  /** Called when the cache evicts the slot. */
   abstract evict(): void;
 }
 
@@ -86,10 +95,10 @@ export class SlotCache {
   #recentKeys = 0;
   #choice = 0;
   #tidyCalls = 0;
-  /** The kept slots that the present round of `tidy` has yet to look at. */
+  /** The number of kept slots that the current round of `tidy` has yet to visit. */
   #untidied = 0;
 
-  /** The host sets the budget by the room in its heap, up to `boundBytes`. */
+  /** The host adjusts the budget to its free heap, up to `boundBytes`. */
   constructor(bytesMax: number, boundBytes = Number.POSITIVE_INFINITY) {
     this.boundBytes = boundBytes;
     this.bytesMax = bytesMax;
@@ -99,13 +108,16 @@ export class SlotCache {
     return this.#kept.bytes + this.#trial.bytes;
   }
 
-  /** `roughBytes` stands for `weigh` during a trial. `wasKept`: the slot has only left the cache for a change. */
+  /**
+   * `roughBytes` is used instead of `weigh` during a trial. `wasKept` means that the slot had passed its trial, and
+   * only left the cache to be changed.
+   */
   add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
     const before = this.bytes;
     const isKept = wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#comesAgain(slot)));
     if (isKept) this.#kept.push(slot, slot.weigh());
-    // A few bytes can decode to a large tree. Then the kept slots have shown that.
+    // A few bytes can decode to a large tree, so count at least the average size of the kept slots.
     else trial.push(slot, Math.max(roughBytes, Math.floor(this.#kept.bytes / Math.max(1, this.#kept.length))));
     for (let oldest = trial.oldest; oldest !== undefined && oldest !== slot; oldest = trial.oldest) {
       if (trial.length <= TRIAL.slots && trial.bytes <= TRIAL.share * this.bytesMax) break;
@@ -122,7 +134,7 @@ export class SlotCache {
     this.#evictDownTo(Math.max(this.bytesMax, before), slot);
   }
 
-  /** The slot has let go of a part of its memory. */
+  /** Records that the slot has freed part of its memory. */
   lighten(slot: CachedSlot, bytes: number): void {
     const freed = Math.min(bytes, slot.bytes);
     slot.bytes -= freed;
@@ -160,7 +172,10 @@ export class SlotCache {
     return this.#kept.length < MANY_SLOTS || bytes >= LARGE_BYTES;
   }
 
-  /** Also remembers the key. A slot that has a weight has only left the cache for a change, which is no second use. */
+  /**
+   * True if the key was seen recently. Also remembers the key. A slot that already has a size only left the cache to be
+   * changed, which does not count as a second use.
+   */
   #comesAgain({ key, bytes }: CachedSlot): boolean {
     if (bytes > 0) return false;
     let hash = 0;
