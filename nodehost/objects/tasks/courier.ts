@@ -1,5 +1,5 @@
 /**
- * Carries the messages of a shard's outbox to the shards of their targets, on the replica that runs commands. Each
+ * Delivers the messages of a shard's outbox to the shards of their targets, on the replica that runs commands. Each
  * target shard has a queue and a budget of its own, so one that is down delays no other.
  *
  * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
@@ -24,19 +24,22 @@ import { type Envelope, TaskKind } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
 
-/** A batch never has more. One message is always smaller. */
+/** Maximum size of a batch. A single message is always smaller. */
 const BATCH_BYTES = 256 * 1024;
-/** Interval at which a target with closed objects is asked whether they are open again. */
+/** Interval at which a target shard is asked whether its closed objects accept messages again. */
 const PROBE_MS = 500;
-/** Interval at which a courier with messages looks whether the map of slots has changed. */
+/** Interval at which a courier with messages checks whether the map of slots has changed. */
 const MAP_POLL_MS = 100;
 /** Tasks may fill a link further than callers, so that they drain while callers are refused. */
 const TASK_FACTOR = 1.5;
-/** Replies have room that asks cannot take, so two shards that ask each other go on answering. */
+/** Replies get capacity that asks cannot use, so that two shards that ask each other can keep answering. */
 const REPLY_FACTOR = 2;
-/** When the whole outbox is full, each link gets only this part of its budget. */
+/** When the whole outbox is full, each link gets only this fraction of its budget. */
 const SMALL_SHARE = 1 / 256;
-/** A link whose oldest message has waited this long is expected to need as long for its newest. */
+/**
+ * If a link's oldest message has waited this long, its newest is expected to wait as long, so the link counts as
+ * backlogged.
+ */
 const BACKLOG_MS = 1_000;
 
 interface Link {
@@ -82,15 +85,15 @@ export class Courier {
     this.#unrouted = undefined;
   }
 
-  /** Says why there is no room for this message; undefined if there is. `sender` is a `Sender`. */
+  /** Says why there is no capacity for this message; undefined if there is. `sender` is a `Sender`. */
   blockReason(message: Envelope, sender: number): string | undefined {
     const { machine, peers, shardId, budgets } = this.#replica;
     const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
     const outboxMax = budgets.bytesMax("outbox");
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
-    // Nothing holds replies back, so an object that does not get through them must not ask for more. A task is not
-    // stopped by messages that wait, because they may wait for this task.
+    // Replies are never held back, so an object that cannot keep up with its replies must not ask for more. A task is
+    // not blocked by waiting messages, because those may be waiting for this very task.
     const closed =
       asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
     const own = closed && closedReason(closed, asker, sender);
@@ -125,7 +128,7 @@ export class Courier {
 
   /**
    * Says why the outbox would not be empty soon after a freeze; undefined if it would. Messages to the shard itself
-   * do not count, because a frozen shard takes them without waiting for room.
+   * do not count, because a frozen shard accepts them regardless of its capacity.
    */
   backlog(): string | undefined {
     for (const { target, queue, error } of this.#links.values()) {
@@ -197,7 +200,8 @@ export class Courier {
       await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
       return 0;
     }
-    // The target has ignored the batch, and was then rewound by a link that is dropped by now.
+    // The target has ignored the batch, and was then rewound by a link that has since been dropped. Send the batch
+    // again.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commit(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);

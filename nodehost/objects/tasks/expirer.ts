@@ -1,5 +1,6 @@
 /**
- * Ends the objects whose expiry is due, for the scheduler. It takes over all their tasks, and decides on their order:
+ * Removes the objects whose expiry is due, for the scheduler. It takes over all their tasks, and decides on their
+ * order:
  *
  * 1. The expiry and the object's earlier timers become tasks, ahead of any backlog.
  * 2. These timers and the alarm run. The effects that they start get ids above the expiry's, by which the next runner
@@ -7,10 +8,10 @@
  * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
  *
  * It decides from the state of the machine each time, so a timer or effect may move the expiry, and a runner may change.
- * Below feature level 4 there is no step 1, and the timers become tasks when the backlog has got to them.
+ * Below feature level 4 there is no step 1, and the timers become tasks when the backlog reaches them.
  *
  * An object that is too new for this host does not expire, because its work that waits for the version may move the expiry.
- * When the version is back, that work is overdue, as after a downtime.
+ * When the newer version is deployed again, that work is overdue, as after downtime.
  *
  * An object that an import holds stays here until its release. Its calls and messages wait, because whatever they wrote
  * would be removed with it.
@@ -40,7 +41,7 @@ import { compareTasks } from "./task-heap.js";
 
 /** A task that runs this long after its time is overdue. A shorter delay is the usual wait for its turn. */
 const OVERDUE_MS = 1_000;
-/** The timers of one object that become tasks ahead of their turn have at most this size. */
+/** Maximum total size of one object's timers that are fired ahead of the backlog. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
 /** With the longest names, this many timers make an entry of 0.8 MiB. */
 const ENTRY_TIMERS = 512;
@@ -54,7 +55,7 @@ export interface ExpirerListener {
 }
 
 interface Expiring extends ObjectName {
-  /** 0 until the first look at it. */
+  /** 0 until the object is first examined. */
   incarnation: number;
   parked: Task[];
   /** It has too many timers to fire them ahead of the backlog. */
@@ -77,9 +78,12 @@ export class Expirer {
   readonly #objects = new Map<string, Expiring>();
   /** The objects for which calls wait. */
   readonly #called = new Set<Expiring>();
-  /** The objects that need another look: first those that are called, then the others. */
+  /** The objects that must be examined again: first those for which calls wait, then the others. */
   readonly #changed = [new Set<Expiring>(), new Set<Expiring>()] as const;
-  /** The objects that wait for something which has no event, with the test whether they still must. */
+  /**
+   * The objects that wait for a condition without an event, each with a function that says whether it must keep
+   * waiting.
+   */
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerName[] = [];
 
@@ -89,7 +93,7 @@ export class Expirer {
     this.#effects = new OverdueEffects(replica);
   }
 
-  /** Number of objects that `take` has yet to look at. */
+  /** Number of objects that `take` has yet to examine. */
   get backlog(): number {
     return this.#changed[0].size + this.#changed[1].size;
   }
@@ -110,8 +114,8 @@ export class Expirer {
   }
 
   /**
-   * True for the due expiry of an object that is too new, and for its later timers. They are not recorded as waiting,
-   * because that would replace their times, which decide whether they run when the version is back.
+   * True for the due expiry of an object that is too new, and for its later timers. They are not marked as waiting for
+   * a version, because that would replace their times, which decide whether they run when the version is back.
    */
   isSuspended(task: Task, stored: Stored | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(workOf(task))) return false;
@@ -123,7 +127,7 @@ export class Expirer {
     return definition !== undefined && tooNew("expiry", stored, definition) !== undefined;
   }
 
-  /** Lets the overdue work of the object go before that of others. */
+  /** Gives the object's overdue work priority over the work of other objects. */
   hurry(name: ObjectName): void {
     const object = this.#enter(name);
     if (this.#called.has(object)) return;
@@ -155,7 +159,7 @@ export class Expirer {
     this.#effects.prune();
   }
 
-  /** Call it when something else than `take` may have changed the object's tasks or its expiry. */
+  /** Call it when something other than `take` may have changed the object's tasks or its expiry. */
   onChanged(name: ObjectName): void {
     const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
     if (object === undefined) return;
@@ -183,7 +187,7 @@ export class Expirer {
     }
   }
 
-  /** Makes tasks of the timers that the last `take` has missed. Undefined if there are none. */
+  /** Fires the timers that the last `take` found still in the table. Undefined if there are none. */
   fire(now: number): Promise<unknown> | undefined {
     const timers = this.#unfired.splice(0);
     const entries: Promise<unknown>[] = [];
@@ -211,7 +215,7 @@ export class Expirer {
     return tasks;
   }
 
-  /** The object of this task goes on when `waits` returns false. */
+  /** Pauses the object of this task until `waits` returns false. */
   pause(task: Task, waits: () => boolean): void {
     const object = this.#objects.get(objectOf(task));
     if (object === undefined) return;
@@ -273,13 +277,13 @@ export class Expirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // An expiry that is still a row comes back through `park`, unless the level rises first.
+    // An expiry that is still a row returns here through `park` once it fires, unless the feature level rises first.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
     else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
   }
 
-  /** True if the expiry, or timers before it, are still rows. They are noted for `fire`. */
+  /** True if the expiry, or timers before it, are still rows. They are recorded for `fire`. */
   #findUnfired(object: Expiring, expiry: Expiry, { timerMs }: Step): boolean {
     const { incarnation } = expiry;
     const found: TimerName[] = [];
@@ -300,13 +304,14 @@ export class Expirer {
     return this.#unfired.length > before;
   }
 
-  /** The timers have run. */
+  /** Decides what runs after all of the object's timers have run: the results of its effects, and then the expiry. */
   #finish(object: Expiring, { expiry, last, owned, results }: Rest, { now }: Step): readonly Task[] | undefined {
     const unfinished = this.#effects.unfinished(expiry, owned);
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
     const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
-    // An expiry that is on time, or has waited long enough, is in the outcome of the results. So what they start is lost.
+    // If the expiry is on time, or has waited long enough, it is applied in the same outcome as the results. Any work
+    // that their handlers start is then lost.
     if (results.length > 0 && (waits || hasTime)) return results;
     if (!waits) {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);

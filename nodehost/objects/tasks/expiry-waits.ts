@@ -1,7 +1,7 @@
 /**
- * Lets calls wait for an object that has expired and is not removed yet, on any replica. The runner is told to take that
- * object first. Only its clock decides on the expiry, so another replica goes on when the runner says that the object
- * lives, even if its own clock disagrees.
+ * Makes calls wait for an object that has expired but is not removed yet, on any replica. The runner is told to handle
+ * that object first. Only the runner's clock decides on the expiry, so another replica continues when the runner says
+ * that the object is still alive, even if its own clock disagrees.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
@@ -21,13 +21,13 @@ const POLL_MS = 100;
 /** Pause after a request that the runner has not answered, for example because it has version 0.3. */
 const ASK_AGAIN_MS = 1_000;
 
-/** The object of a call. An overdue effect of that object may call it, and is known by its origin. */
+/** The object of a call. An overdue effect of that object may call it, and is recognized by its origin. */
 export type Called = ObjectName & { readonly origin?: Origin | undefined };
 
 interface Awaited extends ObjectName {
   /** Runs the commands that the executor has set aside. */
   resume: (() => void) | undefined;
-  /** Time of the next request to the runner. Infinite while one is under way. */
+  /** Time of the next request to the runner. Infinite while one is in flight. */
   askMs: number;
 }
 
@@ -57,12 +57,15 @@ export class ExpiryWaits {
     return hasTimers && hasDueTimers(machine, shardTime(this.#replica));
   }
 
-  /** True if the object has expired, and the gate stops this work until the object is gone or lives on. */
+  /**
+   * True if the object has expired, and the gate stops this work until the object is removed or its expiry is
+   * postponed.
+   */
   blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
     return stops("expired", work) && this.#expirer.hasExpired(stored, now, origin);
   }
 
-  /** Like `blocks`, at the present time. */
+  /** Like `blocks`, at the current time. */
   blocksNow(work: Work, { type, key, origin }: Called): boolean {
     return this.isNeeded && this.blocks(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
@@ -72,7 +75,7 @@ export class ExpiryWaits {
     this.#expirer.onChanged(object);
   }
 
-  /** Has the overdue work of the object go first. The last `resume` is called when that is done. */
+  /** Gives the object's overdue work priority. The most recent `resume` is called when that work is done. */
   hurry({ type, key }: ObjectName, resume?: () => void): void {
     if (this.#isClosed) return;
     const name = objectOf({ type, key });
@@ -84,8 +87,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Undefined unless the work must wait for the object. Resolves when the object is gone or lives on, and this replica
-   * has applied that. Rejects with an OpError.
+   * Undefined unless the work must wait for the object. Resolves when the object is removed or its expiry is postponed,
+   * and this replica has applied that. Rejects with an OpError.
    */
   wait(work: Work, object: Called, options: CallOptions): Promise<unknown> | undefined {
     if (!this.isNeeded) return undefined;
@@ -95,13 +98,15 @@ export class ExpiryWaits {
     return this.#reads.add(objectOf(object), expiredText(object), options);
   }
 
-  /** The runner's answer to another replica at which calls wait for the object. */
+  /**
+   * Serves the `expire` operation, with which another replica asks the runner about an object for which its calls wait.
+   */
   async serve(object: ObjectName, options: CallOptions): Promise<undefined> {
     if (!this.#election.check()) await this.#election.catchUp(options);
     await this.wait("query", object, options);
   }
 
-  /** Lets the calls of the object go on. */
+  /** Resumes the calls that wait for the object. */
   release(name: ObjectName): void {
     const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
     if (object === undefined) return;
@@ -130,7 +135,7 @@ export class ExpiryWaits {
       await peers.call(operationCall(shardId, "expire", { type, key }), OWN_REQUEST);
       await this.#replica.readPoint(OWN_REQUEST);
     } catch {
-      // The calls go on anyway when the removal is applied here, or they time out.
+      // The calls still resume when the removal is applied here, or they time out.
       object.askMs = env.now() + ASK_AGAIN_MS;
       return;
     }

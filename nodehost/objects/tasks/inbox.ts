@@ -1,4 +1,7 @@
-/** Accepts the messages that couriers bring to a shard, unless it is full, held or frozen. Any replica can. */
+/**
+ * Accepts the messages that couriers deliver to a shard, unless it is full, held or frozen. Any replica can accept
+ * them.
+ */
 
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
@@ -17,9 +20,12 @@ import { takesMessagesOf } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
-/** Finding the closed objects reads all tasks, so the result is used for this long. */
+/** Finding the closed objects reads all tasks, so the result is cached for this long. */
 const CLOSED_CACHE_MS = 500;
-/** Senders learn of a closed object late, and those of 0.2 never. At this many budgets the shard takes no delivery. */
+/**
+ * Senders learn late that an object is closed, and those of 0.2 never do. So at this multiple of its budget, the shard
+ * refuses all deliveries.
+ */
 const BACKLOG_FACTOR = 3;
 
 export class Inbox {
@@ -45,7 +51,7 @@ export class Inbox {
     if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
       await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
-    // This only spares the log an entry. The machine decides, and `commit` throws if that refuses.
+    // This check only saves a useless entry. The state machine decides, and `commit` throws if it refuses.
     if (!mayRun("delivery", machine) && !takesMessagesOf(machine.split, from)) throw refusalOf(this.#replica);
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
@@ -53,7 +59,7 @@ export class Inbox {
     return { closed: this.closed(), last };
   }
 
-  /** The objects that take no more messages. */
+  /** The closed objects: those that accept no more messages, because they have too many waiting or failed ones. */
   closed(): readonly ClosedTarget[] {
     const { machine, env, budgets } = this.#replica;
     const [parkedMax, waitingMax] = [budgets.bytesMax("failed"), budgets.bytesMax("inbox")];
@@ -93,7 +99,8 @@ export class Inbox {
 
   async #store(entry: Uint8Array): Promise<void> {
     const { machine, shardId } = this.#replica;
-    // A frozen shard runs no messages, so it would wait for room for ever. Its own only move from its outbox.
+    // A frozen shard runs no messages, so its inbox would never get free space. Its own messages only move from its
+    // outbox, and need none.
     if (mayRun("delivery", machine)) this.#demandRoom();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);

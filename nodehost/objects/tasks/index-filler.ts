@@ -27,7 +27,9 @@ export interface FillStep {
 export class IndexFiller {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
-  /** By the start of an index: the key at which the retry of its left-out objects goes on, or null if it is done. */
+  /**
+   * By the key prefix of an index: the key at which the retry of its left-out objects continues, or null if it is done.
+   */
   readonly #retries = new Map<string, string | null>();
 
   constructor(replica: ReplicaPort, application: Application) {
@@ -40,7 +42,7 @@ export class IndexFiller {
     this.#retries.clear();
   }
 
-  /** Undefined if nothing is left to do. A full disk takes only declarations of level 4. */
+  /** Undefined if nothing is left to do. On a full disk, only the declarations of level 4 are accepted. */
   next(isFull: boolean): FillStep | undefined {
     const { definitions, level } = this.#replica.machine;
     const first = (step: (definition: ObjectDefinition) => FillStep | undefined): FillStep | undefined => {
@@ -75,7 +77,7 @@ export class IndexFiller {
     return { entry: declareEntry({ type, ...declaration, checksums }) };
   }
 
-  /** Fills all indexes together that have come equally far. */
+  /** Fills the next page of all indexes whose fill is at the same key. */
   #fill(definition: ObjectDefinition): FillStep | undefined {
     const { indexes = [] } = this.#setOf(definition) ?? {};
     const from = indexes.find(({ next }) => next !== undefined)?.next;

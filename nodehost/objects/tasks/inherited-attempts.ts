@@ -1,9 +1,9 @@
 /**
- * Brings the claims and reports of attempts that began before a split to the shards that have their effects now. The
- * attempts go on in the replica of the parent, so a split neither repeats nor loses one.
+ * Forwards the claims and reports of attempts that began before a split to the shards that now own their effects. The
+ * attempts continue on the parent's replica, so a split neither repeats nor loses one.
  *
- * A task id of the parent exists in at most one of its descendants, which give only higher ids to their own tasks. So
- * every child gets all of a batch, and takes its part.
+ * A task id of the parent exists in at most one of its descendants, which assign only higher ids to their own tasks. So
+ * every child receives the whole batch, and applies its own part.
  */
 import { invalid } from "../../../shared/input/arguments.js";
 import { operateWith } from "../../../shared/objects/operations.js";
@@ -17,7 +17,10 @@ import { inheritedRunner, isInherited } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
-/** For a replica of a retired shard. Rejects if a child does not answer, but only after the other one has. */
+/**
+ * Sends a batch from a replica of a retired shard. Rejects if a child does not answer, but only after the other child
+ * has settled.
+ */
 export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
   const entry = effectsEntry({
     replicaId: inheritedRunner(batch.replicaId),

@@ -1,7 +1,7 @@
 /**
  * The background work on a shard's data, on the replica that runs commands: declares the indexes of its code, fills
- * them, counts the objects from before feature level 4 by version, and removes rows that nothing leads to. One small
- * entry is under way at a time, so callers get their turn.
+ * them, counts the objects from before feature level 4 by version, and removes unreferenced rows. One small entry is in
+ * flight at a time, so callers get their turn.
  *
  * The runner has the oldest code of the shard, so an index is declared only when all replicas have it.
  */
@@ -61,7 +61,10 @@ export class Maintenance {
     return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;
   }
 
-  /** Each staged part wakes the job, so a search in every step would make an import quadratic. */
+  /**
+   * Finds abandoned staged rows, at intervals. Each staged part wakes the job, so searching in every step would make an
+   * import quadratic.
+   */
   #abandoned(): string[] {
     const { machine, env } = this.#replica;
     const { data } = machine;

@@ -1,13 +1,14 @@
 /**
- * Knows the effects that an expiry waits for, and for how long: those of the object's overdue timers and alarm, and those
- * that have waited for their version.
+ * Tracks the effects that an expiry waits for, and for how long. These are the effects of the object's overdue timers
+ * and alarm, and those that have waited for their version.
  *
- * Each gets its first attempt, however long it waits for a slot. Retries, and the effects that `done` and `failed` start
- * in turn, have until `timeoutMs` after the beginning of that attempt.
+ * Each gets its first attempt, however long it waits for a slot. Retries, and the effects that `done` and `failed`
+ * start in turn, have until `timeoutMs` after the beginning of that attempt.
  *
- * The log tells them to every runner, because their ids are above that of the expiry's task (expirer.ts). Only the
- * runner that ran the timer knows an effect that was started before the expiry became a task. Each replica counts the
- * time by itself, from when it first sees the effect as the runner, so the downtime of the last runner does not count.
+ * Any runner can identify these effects from the log, because their ids are above the id of the expiry's task
+ * (expirer.ts). The exception is an effect that was started before the expiry became a task: only the runner that ran
+ * the timer knows it. Each replica measures the time itself, from when it first sees the effect as the runner, so the
+ * previous runner's downtime does not count.
  */
 import { LIMITS } from "../../../shared/limits.js";
 import type { Origin } from "../../../shared/objects/message.js";
@@ -21,7 +22,7 @@ interface Wait {
   readonly effects: Map<number, boolean>;
   /** On the monotonic clock. */
   endMs: number;
-  /** Whether it has the effects that earlier runners have started. Later ones only follow from these. */
+  /** True once `effects` includes those that earlier runners have started. Any later effect is a follow-up of these. */
   isComplete: boolean;
 }
 
@@ -46,7 +47,9 @@ export class OverdueEffects {
     this.#note(task, this.#waitOf(task));
   }
 
-  /** The time of an object that has expired goes on counting for the effects that follow. */
+  /**
+   * Call it when an effect has ended. If the object has expired, its deadline keeps running for the follow-up effects.
+   */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
     if (effects?.delete(id) === true && !hasExpired) this.#forgetIfIdle(incarnation);
@@ -97,7 +100,7 @@ export class OverdueEffects {
     return found;
   }
 
-  /** True if the expiry waits for this task even when the time is over. */
+  /** True if the effect is in its first attempt, for which the expiry waits even after the deadline. */
   isInFirstAttempt(task: Task): boolean {
     return isEffect(task) && task.failures === 0 && this.#waits.get(task.incarnation)?.effects.has(task.id) === true;
   }

@@ -24,10 +24,10 @@ import { compareTasks, TaskHeap } from "./task-heap.js";
 const SLICE_TASKS = 512;
 /** The host's time may be corrected while the scheduler waits. */
 const SLEEP_MAX_MS = 1_000;
-/** Interval at which waiting tasks are checked for room. */
+/** Interval at which waiting tasks are checked for free capacity. */
 const ROOM_POLL_MS = 100;
 /**
- * A task that is this late when a replica takes over, or that is a suspect, may have ended other hosts. The scheduler
+ * A task that is this late when a replica takes over, or that is a suspect, may have crashed other hosts. The scheduler
  * then pauses, so that these hosts can report it after their restart.
  */
 const OVERDUE_MS = 3_000;
@@ -76,7 +76,7 @@ export class Scheduler {
     return Number.isFinite(dueMs) ? dueMs : undefined;
   }
 
-  /** The objects whose messages wait for room, or for the end of an expiry. */
+  /** The objects whose messages wait for capacity, or for the end of an expiry. */
   *delays(): Iterable<Delay> {
     for (const { tasks, backpressure } of this.#parts.waiting.objects) {
       const [first] = tasks;
@@ -171,14 +171,17 @@ export class Scheduler {
     const own = [...tasks.all.values()].filter((task) => !isEffect(task));
     for (const task of own) heapOf(heaps, task).push(crashGuard.scheduled(task));
     this.#timerMs = data.timers.firstDueMs;
-    // An expiry may have waited for effects, and runs no code that could end a host.
+    // An expiry may have waited for effects, and runs no code that could crash a host.
     const isOverdue = ({ kind, dueMs }: Task): boolean => kind !== TaskKind.Expiry && dueMs < now - OVERDUE_MS;
     if (old === undefined && own.some(isOverdue)) this.#pause();
     this.#heaps = heaps;
     return heaps;
   }
 
-  /** A process may end some time after the task that caused it. Run one by one, the right task is noted. */
+  /**
+   * After a new suspect appears, runs tasks one at a time. A process may crash some time after the task that caused it,
+   * so only then is the right task blamed.
+   */
   #noticeSuspects(): void {
     const newest = [...this.#replica.machine.tasks.suspects.keys()].at(-1) ?? this.#suspect;
     if (newest === this.#suspect) return;
@@ -194,7 +197,7 @@ export class Scheduler {
   /** Takes tasks in the order of their times, but leaves half of the slice to each heap that can use it. */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
-    // The expirer gets new objects only as fast as it works them off.
+    // Hand new objects to the expirer only as fast as it processes them.
     const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
     for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
@@ -214,7 +217,7 @@ export class Scheduler {
     return due;
   }
 
-  /** True if the task does not run now, because an import holds it, or its object has expired or waits for room. */
+  /** True if the task does not run now, because an import holds it, or its object has expired or waits for capacity. */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;

@@ -1,10 +1,10 @@
 /**
- * Keeps the time of a shard running while it is ahead of the hosts' time, as it is after wrong clocks were corrected.
- * It cannot go back, and if it stood still until the hosts caught up, no alarm would run and no answer would expire. So
- * it advances a little slower than real time, and the hosts catch up slowly.
+ * Keeps a shard's time running while it is ahead of the hosts' time, as happens after wrong clocks are corrected. The
+ * time cannot go back. If it stopped until the hosts caught up, no alarm would run and no answer would expire. So it
+ * advances a little slower than real time, and the hosts catch up gradually.
  *
  * Invariant: the clock continues only from committed times. So it forgets the time of a host that was briefly wrong,
- * and each command sees a time at or after that of all earlier ones, whichever host ran them.
+ * and each command sees a time at or after that of all earlier commands, whichever host ran them.
  */
 
 import { AHEAD_RATE } from "../../../shared/types/object-reports.js";
@@ -16,11 +16,11 @@ import { encodeEntry } from "../state/outcome.js";
 
 /** A shard that is ahead commits its time at this interval, for queries and for the next runner. */
 const COMMIT_MS = 1_000;
-/** Interval at which the runner of an idle shard looks whether the hosts' time has gone back. */
+/** Interval at which the runner of an idle shard checks whether the hosts' time has gone back. */
 const POLL_MS = 5_000;
 /**
- * Answers expire only when an entry advances the time, and a split may wait for their room. So an idle shard with this
- * many bytes of answers commits its time at this interval.
+ * Answers expire only when an entry advances the time, and a split may be waiting for their memory. So an idle shard
+ * with this many bytes of answers commits its time at this interval.
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /** A shard that is further ahead says so in the log and in its status. */
