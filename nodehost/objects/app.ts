@@ -1,4 +1,7 @@
-/** The app that shards of objects run. Clients load this file, so it loads the state machines only for a replica. */
+/**
+ * The app that object shards run. Clients load this file too, so the state machines are loaded only when a replica
+ * starts.
+ */
 import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { Names } from "../../shared/input/option-names.js";
@@ -16,7 +19,7 @@ const TAKE_CODE = Symbol("takeCode");
 export interface ObjectAppOptions {
   /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
   readonly storage?: ObjectStorage;
-  /** Memory for the objects and rows that all shards on disk have read lately, in bytes. Default 64 MiB. */
+  /** Memory for the objects and rows that all shards on disk have read recently, in bytes. Default 64 MiB. */
   readonly cacheBytes?: number;
   /** Not needed, and never called: the host paces the work of objects, in simulated time as well. */
   readonly giveWay?: () => Promise<void>;
@@ -66,7 +69,10 @@ export function appOf(
   return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: createOnDisk, [TAKE_CODE]: takeCode });
 }
 
-/** A host calls it before it starts an app. In a bundle, an app of objects could not load this code by itself. */
+/**
+ * Passes the state machines' code to an app. A host calls it before it starts the app, because a bundled app could not
+ * load that code by itself.
+ */
 export function lendMachineCode(app: App | undefined, code: typeof MachineCode): void {
   Object(app)[TAKE_CODE]?.(code);
 }
@@ -76,7 +82,7 @@ export function isObjectApp(app: App): boolean {
   return HOLDS_OBJECTS in app;
 }
 
-/** A bundler must not follow this import, which leads to native code. Each of them needs its own hint. */
+/** Bundlers must not follow this import, because it leads to native code. Each bundler needs its own hint comment. */
 async function loadMachineCode(): Promise<typeof MachineCode> {
   try {
     return await import(

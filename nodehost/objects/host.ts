@@ -1,4 +1,4 @@
-/** Connects objects to a NodeHost: the calls of its objects. */
+/** Connects the object runtime to a NodeHost, and implements the host's `ObjectCalls`. */
 
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
@@ -47,18 +47,18 @@ import { ShardMachine } from "./state/machine.js";
 
 /** Error reporting, command time limit and message routing for all objects of a host. */
 export interface ObjectCallsOptions {
-  /** Tells callers the text of the application's exceptions. For development. Default false. */
+  /** Reveals the text of the application's exceptions to callers. For development. Default false. */
   readonly showErrors?: boolean;
   /** Gets the errors of commands, queries, tasks and effects, and those that effects leave unhandled. */
   readonly onError?: ErrorHandler | undefined;
   /**
-   * If a command or query runs longer, the process ends and its last line on stderr names the command. Milliseconds, 0
-   * turns this off. Default 10,000, and 0 if the process was started with a debugger.
+   * If a command or query runs longer, the process exits, and its last line on stderr names the command. Milliseconds,
+   * 0 turns this off. Default 10,000, and 0 if the process was started with a debugger.
    */
   readonly commandLimitMs?: number;
   /** Reports the keys of the busiest objects to the masters, whose dashboard shows them without a login. Default false. */
   readonly showKeys?: boolean;
-  /** Number of effects that run at once on this host. Others wait. Default 1,024. */
+  /** Number of effects that run concurrently on this host. Others wait. Default 1,024. */
   readonly effectsMax?: number | undefined;
   /** Number of those with the same type and name. One object gets an eighth of it. Default 256. */
   readonly effectsEachMax?: number | undefined;
@@ -91,7 +91,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
-/** The same, with a logger that somebody reads. */
+/** Returns the environment with a fallback logger, if nobody reads its own logger. */
 function withReadLogger(env: Env): Env {
   return isUnread(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }
@@ -109,14 +109,17 @@ class HostObjects implements ObjectCalls {
   readonly #application: Application;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
-  /** By state machine, because a replica that is started again gets a new one. */
+  /** Keyed by state machine, because a restarted replica gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
   readonly #rollout: Rollout;
   readonly #operated: OperatedHost;
   readonly #finishMs: number;
-  /** For batches of calls, whose stream has the context of the caller that opened it. */
+  /**
+   * An empty async context for batches of calls, which would otherwise inherit the context of the caller that opened
+   * their stream.
+   */
   readonly #context = emptyContext();
   #isClosed = false;
 
@@ -129,7 +132,8 @@ class HostObjects implements ObjectCalls {
     const { dataDir } = host.options;
     const env = envOf(host);
     checkEmptyContext();
-    // Commands, tasks and effects run from these timers, and one turn serves many callers.
+    // Detach the timers from any caller's async context: commands, tasks and effects run from them, and one turn serves
+    // many callers.
     this.#env = { ...env, timers: detachedTimers(env.timers) };
     const loud = withReadLogger(this.#env);
     const onError = handlerOf(options, loud);
@@ -259,7 +263,10 @@ class HostObjects implements ObjectCalls {
     throw error instanceof UnknownMethod ? await this.#rollout.explain(this.#appOf(shardId), error) : error;
   }
 
-  /** Alarms and messages must run without any call, so each replica is found when it learns of a leader. */
+  /**
+   * Attaches the runtime to each replica as soon as it learns of a leader, because alarms and messages must run even if
+   * no call arrives.
+   */
   async #followLeaders(): Promise<void> {
     for await (const { shardId } of this.#host.leaderUpdates()) {
       if (!this.#isClosed && this.#host.machineOf(shardId) instanceof ShardMachine) this.#replica(shardId).review();
@@ -290,13 +297,14 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    // Every caller of an object can turn to another replica, also the gateway of this host.
+    // Treat every call as remote: every caller of an object, including this host's gateway, can fail over to another
+    // replica.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
     const session = host.getNoOPSession(shardId);
-    // The log still holds what was deleted from a file that its start has rewritten.
+    // If the file was rewritten at startup, shrink the log too, because it still holds the deleted data.
     if ("rewrite" in machine && machine.rewrite !== undefined) host.capacity.shrinker.request();
     return {
       env: this.#env,

@@ -5,7 +5,10 @@ import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-ma
 import { ObjectMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
 
-/** Makes the state machines of one app. Their classes would lead the package's types to those of lmdb, which do not compile. */
+/**
+ * Creates the state machines of one app. It hides their classes, which would make the package's types depend on lmdb's
+ * types, and those do not compile.
+ */
 export interface Machines {
   inMemory(replicaId: number): ConcurrentStateMachine;
   onDisk(replicaId: number, directory: string): Promise<OnDiskStateMachine>;
@@ -14,7 +17,7 @@ export interface Machines {
 export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, cacheBytes: number): Machines {
   const cache = new SlotCache(cacheBytes, cacheBytes);
   const decoded = new SlotCache(LIMITS.objectCacheBytes);
-  // Files that were copied at the same time would need room for all their copies.
+  // Rewrite one file at a time, because concurrent rewrites would need disk space for all their copies.
   const inTurn = oneAtATime();
   return {
     inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { cache: decoded }),
@@ -26,7 +29,7 @@ export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, c
   };
 }
 
-/** A `RewriteQueue`, whose name would lead the types to lmdb as well. */
+/** Returns a `RewriteQueue`. The type is spelled out, because importing it would also pull in lmdb's types. */
 export function oneAtATime(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();
   return (rewrite, signal) => {

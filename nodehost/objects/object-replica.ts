@@ -1,6 +1,6 @@
 /**
- * The objects of one replica. This file only makes the parts, each from those above it, and then connects them to the
- * events of the state machine. It lives as long as that machine.
+ * The object runtime of one replica. This file only creates the parts, each from those above it, and connects them to
+ * the events of the state machine. The runtime lives as long as that state machine.
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
@@ -156,7 +156,7 @@ export class ObjectReplica {
     this.#parts.election.review();
   }
 
-  /** False from the freeze of a parent on, and until the thaw of a child. */
+  /** False for the parent of a split from its freeze on, and for a child until its thaw. */
   get takesCalls(): boolean {
     return mayRun("command", this.#replica.machine);
   }
@@ -191,7 +191,7 @@ export class ObjectReplica {
     return this.#parts.effects.requeueEffects(timeoutMs);
   }
 
-  /** Stops all background work, and ends open calls with this code. */
+  /** Stops all background work, and fails open calls with this code. */
   close(code: ErrorCode): void {
     const { election, crashGuard, courier, effects, expirer, expiry, splitCalls, executor } = this.#parts;
     election.stop();

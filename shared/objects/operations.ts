@@ -508,7 +508,10 @@ export interface Receipt {
   readonly last: number;
 }
 
-/** An object, or without `key` a whole type, that takes no messages of senders up to `stops`. */
+/**
+ * An object, or without `key` a whole type, that refuses messages from senders whose kind (`Sender` in
+ * nodehost/objects/run/backpressure.ts) is `stops` or lower.
+ */
 export interface ClosedTarget {
   readonly type: string;
   readonly key?: string;
