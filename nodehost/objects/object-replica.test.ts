@@ -35,7 +35,7 @@ const Cart = defineObject("cart", {
   authorize: (caller, key, name) => caller === undefined || caller === key || name === "read",
 });
 
-test("schemas give the arguments their types, convert them, and refuse wrong ones by their place", async () => {
+test("schemas give the arguments their types, convert them, and name the position of a wrong one", async () => {
   const cart = new TestObjects([Cart]).object(Cart, "a");
   assert.equal(await cart.add({ price: "5" }), 5);
   const code = "DL_ERR_INVALID_ARGUMENT";
@@ -60,7 +60,7 @@ test("authorize decides on commands, queries and watches", async () => {
   assert.equal((await foreign.read()).note, "mine");
 });
 
-test("a watch yields the present answer and then the newest, until it is refused or left", async () => {
+test("a watch yields the current answer and then the newest, until it is refused or abandoned", async () => {
   const cart = new TestObjects([Cart]).object(Cart, "a");
   const watch = cart.watch("cents");
   assert.equal((await watch.next()).value, 0);

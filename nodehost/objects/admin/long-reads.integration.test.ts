@@ -33,7 +33,7 @@ async function pageWith(meanwhile: (shards: SplitShards) => Promise<unknown>): P
   return (await shards.world.until(page)).map(({ key }) => key);
 }
 
-test("a page goes on behind an object that is removed between its steps", async () => {
+test("a page continues after an object that is removed between its steps", async () => {
   assert.deepEqual(await pageWith((shards) => shards.call("b", "drop")), ["a", "c", "d"]);
 });
 

@@ -115,7 +115,7 @@ test("each object goes to one child with its rows, index entries, timers and fai
   for (const key of KEYS) assert.deepEqual(await shards.call(key, "rung"), ["alarm", "message", "timer"]);
 });
 
-test("revisions, incarnations, task ids and time go on from those of the parent", async () => {
+test("revisions, incarnations, task ids and time continue from those of the parent", async () => {
   const shards = await filled();
   const parent = shards.machine();
   const incarnations = KEYS.map((key) => parent.find("box", key)?.refs?.incarnation ?? 0);
@@ -177,7 +177,7 @@ test("a message that the parent has taken does not run again when its sender rep
   assert.deepEqual(await shards.call("a", "rung"), ["once"]);
 });
 
-test("children that get no calls drop the answers that they have inherited, and then rest", async () => {
+test("children that get no calls drop the answers that they have inherited, and then quiesce", async () => {
   const shards = new SplitShards([
     defineObject("box", { initial: () => ({}), commands: { get: () => "x".repeat(60_000) } }),
   ]);
@@ -191,7 +191,7 @@ test("children that get no calls drop the answers that they have inherited, and 
   assert.deepEqual([child.answers.bytes, child.index], [0, index]);
 });
 
-test("a fill under way goes on in both children, and each counts what it leaves out", async () => {
+test("an index fill in progress continues in both children, and each counts what it leaves out", async () => {
   const shards = new SplitShards([{ ...boxOf(1), indexes: {} }]);
   const keys = Array.from({ length: 1_500 }, (_, at) => `k${at}`);
   const isBad = (key: string): boolean => key.endsWith("00");

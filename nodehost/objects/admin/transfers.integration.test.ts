@@ -185,7 +185,7 @@ test("a leader that is cut off answers nothing that may be lost, not even a refu
   await bank.check();
 });
 
-test("an alarm runs on time without any call, after its shard has rested and all hosts were restarted", async () => {
+test("an alarm runs on time without any call, after its shard has quiesced and all hosts were restarted", async () => {
   const objects = await SimObjects.open(1, Account);
   const { cluster } = objects;
   const { world } = cluster;

@@ -18,7 +18,7 @@ async function runner(how: string) {
   return (step: string) => runProgram([SCRIPT, directory, step, how], { cwd: process.cwd(), stallMs: HANG_MS });
 }
 
-test("what an effect leaves unhandled does not end the process, and any other error does", async () => {
+test("what an effect leaves unhandled does not crash the process, and any other error does", async () => {
   const { code, lines, errors } = await (await runner("leak"))("start");
   assert.deepEqual([code, lines[0]], [1, "fine,fine,fine,fine"], errors);
   assert.match(errors, /not of an effect/);
@@ -26,7 +26,7 @@ test("what an effect leaves unhandled does not end the process, and any other er
 });
 
 for (const [how, ends] of Object.entries({ block: 1, exit: 2 })) {
-  test(`an effect that ends its host after an await (${how}) is stopped after ${ends} processes`, async () => {
+  test(`an effect that crashes its host after an await (${how}) is stopped after ${ends} processes`, async () => {
     const run = await runner(how);
     for (let i = 0; i < ends; i++) {
       const { code, errors } = await run(i === 0 ? "start" : "wait");

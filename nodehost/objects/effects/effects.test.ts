@@ -124,7 +124,7 @@ test("a done that throws runs again without its effect, and no caller can run it
   assert.deepEqual([await shards.call("a", "log"), runs.length], [[["done", "paid", 1]], 1]);
 });
 
-test("a refusal fails at once; exhausted attempts and results that cannot be stored are an unknown outcome", async () => {
+test("a refusal fails immediately; exhausted attempts and results that cannot be stored are an unknown outcome", async () => {
   const largest = LIMITS.objectResultBytesMax - (encodeValue("x".repeat(100_000), "").length - 100_000);
   const results: Record<string, Run> = {
     refused: () => Promise.reject(new Refusal("declined", { why: "funds" })),

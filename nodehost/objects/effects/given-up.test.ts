@@ -1,4 +1,4 @@
-/** Effects that fail for good and have no `failed`. */
+/** Effects that fail permanently and have no `failed` handler. */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -58,7 +58,7 @@ async function shardsWith(level: number, ...starts: [key: string, name: string, 
 
 const keysOf = async (shards: ObjectShards) => (await shards.operate(1, "failing", {})).givenUp?.map(({ key }) => key);
 
-test("each way to fail for good is listed for a week, unless `failed` takes it or a command cancels it", async () => {
+test("each kind of permanent failure is listed for a week, unless `failed` handles it or a command cancels it", async () => {
   const objects = new TestObjects([Job]);
   for (const end of Object.keys(ENDS)) {
     for (const name of ["work", "handled"]) await objects.object(Job, end).go(name, end);

@@ -204,7 +204,7 @@ test("cancel aborts an attempt on a former leader, whose late result counts for 
   assert.deepEqual(jobs.numbers("a"), [1]);
 });
 
-test("a delay in place of a time is due at once, with one warning for each method and function", async (t) => {
+test("a delay passed instead of a time is due immediately, with one warning for each method and function", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const Clock = defineObject("clock", {
     initial: () => ({ rings: 0 }),

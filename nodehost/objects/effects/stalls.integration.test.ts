@@ -43,7 +43,7 @@ test("one pause of a process does not delay the takeover after its death", async
   await jobs.begun(3, 8_000);
 });
 
-test("the lease makes room for the longest stall that is still remembered", () => {
+test("the lease is extended by the longest stall that is still remembered", () => {
   const lease = new EffectLease();
   lease.grow(9_000, 100, 0);
   lease.grow(4_000, 500, 0);

@@ -71,7 +71,7 @@ test("a call that is repeated after the feature level has risen gets its first a
   assert.equal(await deposit("a", 5, keyed("k", "alice")), "a has 5");
 });
 
-test("idempotency keys of one object stop neither repeats nor other objects, and their room comes back", async () => {
+test("idempotency keys of one object block neither repeats nor other objects, and their space is reclaimed", async () => {
   const { shards, keyed, deposit, flood } = open();
   await deposit("hot", 1, keyed("first"));
   await flood((n) => ["hot", keyed(`k${n}`)]);

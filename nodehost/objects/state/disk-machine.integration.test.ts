@@ -161,7 +161,7 @@ test("a record that is missing after a crash is found at the start, and a clean 
   await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
 });
 
-test("a damaged page of a table is an error after a crash, and does not end the process", async (t) => {
+test("a damaged page of a table is an error after a crash, and does not crash the process", async (t) => {
   const directory = await tempDir();
   const disk = await opened(t, directory);
   await disk.update(await logOf(t, 60));
@@ -209,7 +209,7 @@ test("a damaged row makes its replica yield, and a command that catches the erro
   assert.throws(() => objects.hosts.host(0).staleRead(2, () => 1), { code: "DL_ERR_SHARD_NOT_READY" });
 });
 
-test("a replica whose entries meet damage applies no more, and goes on voting", async (t) => {
+test("a replica that hits damage while applying stops applying, and keeps voting", async (t) => {
   const objects = await ObjectHosts.open(t, Note, "disk", { snapshotEntries: 10_000 });
   await objects.call("a", "write", "a precious text", 0);
   await objects.settle([2]);
@@ -227,7 +227,7 @@ test("a replica whose entries meet damage applies no more, and goes on voting", 
   assert.deepEqual([info().fault, info().applied], ["", applied]);
 });
 
-test("a read that meets damage fails alone, and a change that meets it is never written", async (t) => {
+test("a read that hits damage fails alone, and a change that hits it is never written", async (t) => {
   const directory = await tempDir();
   const first = await opened(t, directory);
   const shards = new ObjectShards([Note]);

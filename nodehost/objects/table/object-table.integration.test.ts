@@ -51,7 +51,7 @@ const STATES: readonly ((n: number) => Tree)[] = [
 ];
 
 for (const cacheBytes of [0, 20_000, 64 * MIB]) {
-  test(`with a budget of ${cacheBytes} bytes it agrees with a Map, and its views and hashes keep their moment`, async () => {
+  test(`with a budget of ${cacheBytes} bytes it agrees with a Map, and its views and hashes ignore later changes`, async () => {
     const { table, cache } = open(cacheBytes);
     const [random, model, kind] = [seededRandom(1), new Map<string, Stored>(), objectKind()];
     const lineOf = (key: string, bytes: Uint8Array): string => `${key} ${Buffer.from(bytes).toString("hex")}`;
@@ -105,7 +105,7 @@ test("a scan of far more objects than the cache holds leaves the hot ones decode
   assert.ok(cache.bytes <= MIB);
 });
 
-test("a cache with room keeps few objects that come once, and all that come again", () => {
+test("a cache with spare capacity keeps few objects that are read once, and all that are read again", () => {
   const { table, calls, cache } = open(1_024 * MIB);
   const keys = times(60_000, String);
   for (const key of keys) put(table, key, { key });

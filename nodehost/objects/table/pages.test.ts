@@ -17,7 +17,7 @@ function listOf(view: ReturnType<Pages["view"]>): unknown[] {
 }
 
 for (const seed of seedsOf(2, 40)) {
-  test(`seed ${seed}: they agree with a sorted Map, and a view keeps its moment`, () => {
+  test(`seed ${seed}: they agree with a sorted Map, and a view ignores later changes`, () => {
     const [random, pages, model] = [seededRandom(seed), new Pages(), new Map<string, string | undefined>()];
     const newKey = (): string => {
       const units = Array.from({ length: random.int(4) }, () => UNITS[random.int(UNITS.length)] ?? 0);
@@ -50,7 +50,7 @@ for (const seed of seedsOf(2, 40)) {
   });
 }
 
-test("rising keys are appended, and can be read at once", () => {
+test("rising keys are appended, and can be read immediately", () => {
   const pages = new Pages();
   const keys = Array.from({ length: 5_000 }, (_, n) => `${n}`).sort();
   for (const key of keys) assert.ok(pages.append(key, Buffer.from(key.repeat(30))));

@@ -20,7 +20,7 @@ function inMemory(table: Table<string>): Opened {
   return { table: () => table, stir: async () => {} };
 }
 
-/** Changes go on during a write, and sometimes the table is opened again. */
+/** Changes continue during a write, and sometimes the table is opened again. */
 async function onDisk(t: TestContext): Promise<Opened> {
   const directory = await tempDir();
   const open = () => DiskStore.open(directory, new SlotCache(50_000), () => assert.fail("damaged"));
@@ -65,7 +65,7 @@ const BEGINNINGS = [
 const lineOf = ({ prefix, key, value }: Entry<string>): string => `${prefix} ${key} ${value}`;
 
 for (const [name, open] of Object.entries(KINDS)) {
-  test(`a table ${name} agrees with sorted Maps, and its views and hashes keep their moment`, async (t) => {
+  test(`a table ${name} agrees with sorted Maps, and its views and hashes ignore later changes`, async (t) => {
     const opened = await open(t);
     const random = seededRandom(1);
     const model = new Map(PREFIXES.map((prefix) => [prefix, new Map<string, string>()]));

@@ -266,7 +266,7 @@ test("effects that wait for a slot lose no time, and that of an object which is 
   assert.equal(log.filter((line) => line.endsWith("mail done")).length, 1_201);
 });
 
-test("the next runner goes on waiting, also after another downtime and behind a backlog", async () => {
+test("the next runner keeps waiting, also after another downtime and behind a backlog", async () => {
   const { shards, log, sleep, down, exists, backlog } = shardsOf(() => sleep(5_000));
   await backlog();
   await shards.call("a", "begin", ["mail"]);

@@ -78,7 +78,7 @@ function warningsOf(t: TestContext): string[] {
   return warnings;
 }
 
-test("an index with the same version answers at once after a release and a rollback, and no object is visited", async () => {
+test("an index with the same version answers immediately after a release and a rollback, and no object is visited", async () => {
   let calls = 0;
   const value = (state: State): string => {
     calls += 1;
@@ -243,7 +243,7 @@ test("an index stays as it is while another replica announces its older version"
   assert.equal(await count(shards, "name", { equals: "ann" }), 3);
 });
 
-test("a full disk lets the old build declare its indexes, and the fill waits for room", async () => {
+test("a full disk lets the old build declare its indexes, and the fill waits for free space", async () => {
   const shards = await shardsWith(userOf(1, { name, gone: lower }), 3);
   shards.isDiskFull = true;
   await release(shards, userOf(2, { name }));
