@@ -28,7 +28,7 @@ import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
-import { splitObjects } from "./admin/split-orders.js";
+import { createSplitHooks } from "./admin/split-orders.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./calls/rollout.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
@@ -103,7 +103,7 @@ function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | un
 }
 
 class HostObjects implements ObjectCalls {
-  readonly splits: ReturnType<typeof splitObjects>;
+  readonly splits: ReturnType<typeof createSplitHooks>;
   readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: Application;
@@ -142,7 +142,7 @@ class HostObjects implements ObjectCalls {
     const peers = new HostPeers(host);
     const unsent = new UnsentRequeues(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
-    this.splits = splitObjects(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
+    this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
     this.#application = new Application(this.#env, {

@@ -52,7 +52,7 @@ function refusal(what: string): OpError {
 }
 
 /** Lets the host report the splits of its object shards to the masters, and make their children. */
-export function splitObjects(
+export function createSplitHooks(
   host: Pick<HostCalls, "machineOf" | "slicer">,
   backlogOf: (shardId: ShardId) => string | undefined,
 ): NonNullable<AttachedObjects["splits"]> {

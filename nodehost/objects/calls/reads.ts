@@ -87,7 +87,7 @@ export class Reads {
       const { machine } = this.#replica;
       const { damagedReads } = machine;
       const answer = read(machine);
-      machine.checkSound(damagedReads);
+      machine.throwIfDamaged(damagedReads);
       return answer;
     };
     return this.queue.call(find, limit, options.lookUp);
@@ -125,7 +125,7 @@ export class Reads {
     const { damagedReads } = machine;
     const { answer } = application.run(method, call, subject);
     // The application may have caught the error of a damaged row.
-    machine.checkSound(damagedReads);
+    machine.throwIfDamaged(damagedReads);
     const endMs = env.now();
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);

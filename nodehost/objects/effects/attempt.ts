@@ -214,11 +214,11 @@ export class Attempt implements Scope {
   #threw(error: unknown): void {
     if (this.state !== "running") return;
     const answer = { ...this.#answerTo(error), error };
-    this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#obey(error));
+    this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#handleRetrySignal(error));
   }
 
   /** Records the delay of a `RetryAfter`, or returns the completion of a `GiveUp`. */
-  #obey(error: unknown): Completion | undefined {
+  #handleRetrySignal(error: unknown): Completion | undefined {
     try {
       if (isRetryAfter(error)) this.retryAfterMs = error.ms;
       return isGiveUp(error) ? unknownOutcome("gave-up", failure(String(error.message)).code) : undefined;

@@ -10,7 +10,7 @@ import { type EffectTask, effectNameOf } from "../state/task-store.js";
 import { TaskHeap } from "../tasks/task-heap.js";
 
 /** A queue of two stacks, because `shift` is slow on a long array. */
-interface Line {
+interface TaskQueue {
   readonly incarnation: number;
   added: EffectTask[];
   next: EffectTask[];
@@ -26,7 +26,7 @@ export interface Turns {
 export class EffectQueue {
   readonly #later = new TaskHeap<EffectTask>([]);
   /** By type and name, then by incarnation. The one that was served last is at the end. */
-  readonly #due = new Map<string, Map<number, Line>>();
+  readonly #due = new Map<string, Map<number, TaskQueue>>();
   #dueCount = 0;
 
   get size(): number {
@@ -45,9 +45,9 @@ export class EffectQueue {
   /** Approximately when the longest-waiting effect became due. */
   get oldestDueMs(): number {
     let oldestMs = Number.POSITIVE_INFINITY;
-    for (const lines of this.#due.values()) {
-      const [line] = lines.values();
-      oldestMs = Math.min(oldestMs, (line?.next.at(-1) ?? line?.added[0])?.dueMs ?? oldestMs);
+    for (const queues of this.#due.values()) {
+      const [queue] = queues.values();
+      oldestMs = Math.min(oldestMs, (queue?.next.at(-1) ?? queue?.added[0])?.dueMs ?? oldestMs);
     }
     return oldestMs;
   }
@@ -60,36 +60,36 @@ export class EffectQueue {
   serve(now: number, turns: Turns): void {
     for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
       this.#later.pop();
-      this.#line(task).added.push(task);
+      this.#queueOf(task).added.push(task);
       this.#dueCount += 1;
     }
     // A Map's iterator also visits entries that are deleted and set again, so each iterator cycles until its objects
     // have no free slots.
-    let round = Array.from(this.#due, ([effect, lines]) => ({ effect, lines, unvisited: lines.values() }));
+    let round = Array.from(this.#due, ([effect, queues]) => ({ effect, queues, unvisited: queues.values() }));
     while (round.length > 0) {
-      round = round.filter(({ effect, lines, unvisited }) => {
-        const line = turns.hasRoom(effect) ? unvisited.next().value : undefined;
-        if (line === undefined) return false;
-        if (!turns.objectHasRoom(effect, line.incarnation)) return true;
-        if (line.next.length === 0) [line.next, line.added] = [line.added.reverse(), []];
-        const task = line.next.pop();
+      round = round.filter(({ effect, queues, unvisited }) => {
+        const queue = turns.hasRoom(effect) ? unvisited.next().value : undefined;
+        if (queue === undefined) return false;
+        if (!turns.objectHasRoom(effect, queue.incarnation)) return true;
+        if (queue.next.length === 0) [queue.next, queue.added] = [queue.added.reverse(), []];
+        const task = queue.next.pop();
         this.#dueCount -= 1;
-        lines.delete(line.incarnation);
-        if (line.next.length + line.added.length > 0) lines.set(line.incarnation, line);
+        queues.delete(queue.incarnation);
+        if (queue.next.length + queue.added.length > 0) queues.set(queue.incarnation, queue);
         this.#due.delete(effect);
-        if (lines.size > 0) this.#due.set(effect, lines);
+        if (queues.size > 0) this.#due.set(effect, queues);
         if (task !== undefined) turns.begin(task);
         return true;
       });
     }
   }
 
-  #line(task: EffectTask): Line {
+  #queueOf(task: EffectTask): TaskQueue {
     const effect = effectNameOf(task);
     const { incarnation } = task;
-    const lines = this.#due.get(effect) ?? new Map<number, Line>();
-    const line = lines.get(incarnation) ?? { incarnation, added: [], next: [] };
-    this.#due.set(effect, lines.set(incarnation, line));
-    return line;
+    const queues = this.#due.get(effect) ?? new Map<number, TaskQueue>();
+    const queue = queues.get(incarnation) ?? { incarnation, added: [], next: [] };
+    this.#due.set(effect, queues.set(incarnation, queue));
+    return queue;
   }
 }

@@ -270,7 +270,7 @@ export class EffectRunner {
     if (this.#isForwarding) return await this.#stepForwarding();
     if (verdictOf("effect", machine) === "waits") return void this.#stepWaiting();
     const { isRunner } = this.#parts.election;
-    this.stalls.look();
+    this.stalls.check();
     const startMs = env.now();
     let sleepMs: number | undefined;
     if (isRunner) {
@@ -326,7 +326,7 @@ export class EffectRunner {
   /** Any replica of a retired shard repeats its claims and reports at the children, until it has no attempt left. */
   async #stepForwarding(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
-    this.stalls.look();
+    this.stalls.check();
     for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) this.#stop(attempt);
     if (this.#isSilent(this.#renewedMs + INHERITED_EXTRA_MS)) this.#abandonAll();
     const [startMs, claimed, reports] = [env.now(), [...this.#holding], this.#nextReports()];
@@ -507,7 +507,7 @@ export class EffectRunner {
   }
 
   #release(attempt: Attempt): void {
-    this.stalls.look();
+    this.stalls.check();
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
     this.#host.release(effectNameOf(attempt.task));

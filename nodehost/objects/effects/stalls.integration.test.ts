@@ -83,7 +83,7 @@ test("an attempt that blocks is named in the log and for object errors, before a
       // As the watchdog does.
       blocker.mark();
     }
-    watch.look();
+    watch.check();
     assert.match(lines.join(), /^job\.render\.run blocked the event loop, which stood still for 4000 ms: [^,]*$/);
     assert.deepEqual(application.failures.recent([1]).map(methodOf), ["job.render.run"]);
     assert.equal(application.effects.lease.extraMs(nowMs), 8_000);

@@ -13,7 +13,7 @@ import { backoffOf } from "../run/retry-delays.js";
 import type { Stall } from "../state/task-changes.js";
 import type { Attempt } from "./attempt.js";
 
-const LOOK_MS = 250;
+const CHECK_MS = 250;
 /** A shorter stall cannot make a lease expire, even with the heartbeat interval added. */
 const STALL_MS = 2_000;
 const REMEDY = "move the computation to a worker thread";
@@ -30,7 +30,7 @@ export class StallWatch {
   /** The attempts that have blocked since the last check. */
   readonly #blockers = new Set<Attempt>();
   #timer: TimerHandle | undefined;
-  #lookedMs = 0;
+  #checkedMs = 0;
 
   /** `attempts` is the live set of running attempts. */
   constructor(replica: ReplicaPort, application: Application, attempts: ReadonlySet<Attempt>, onStall: () => void) {
@@ -45,9 +45,9 @@ export class StallWatch {
     // Do not watch under a test's timers, because their clock jumps.
     if (this.#timer !== undefined || this.#application.effects.options.timers !== undefined) return;
     const { env } = this.#replica;
-    this.#lookedMs = env.now();
-    this.#timer = env.timers.every(LOOK_MS, () => {
-      this.look();
+    this.#checkedMs = env.now();
+    this.#timer = env.timers.every(CHECK_MS, () => {
+      this.check();
       if (this.#attempts.size === 0) this.stop();
     });
   }
@@ -67,11 +67,11 @@ export class StallWatch {
    * Checks for a stall. Call it before ending or giving up an attempt, because after a stall that may happen before the
    * timer fires.
    */
-  look(): void {
+  check(): void {
     if (this.#timer === undefined) return;
     const nowMs = this.#replica.env.now();
-    const ms = Math.ceil(nowMs - this.#lookedMs);
-    this.#lookedMs = nowMs;
+    const ms = Math.ceil(nowMs - this.#checkedMs);
+    this.#checkedMs = nowMs;
     if (ms >= STALL_MS) this.#noticed(ms, nowMs);
     if (this.#blockers.size > 0) this.#blockers.clear();
   }

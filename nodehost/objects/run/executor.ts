@@ -377,7 +377,7 @@ export class Executor {
     let group: Group | undefined;
     try {
       group = this.#runQueue(queue, now, endMs);
-      machine.checkSound(damagedReads);
+      machine.throwIfDamaged(damagedReads);
       return group;
     } catch (error) {
       if (!isOpError(error) || machine.damagedReads === damagedReads) throw error;

@@ -144,7 +144,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   #apply(entries: readonly SmEntry[], mustStop?: () => boolean): readonly Result[] | Promise<readonly Result[]> {
-    const disk = this.#sound();
+    const disk = this.#usableStore();
     const results = this.#change(() => this.applyEntries(entries, mustStop));
     // Ignore an error here: the next `sync` writes again, and reports it.
     if (this.#hasTables && isRetired(this)) this.sync().catch(() => {});
@@ -165,7 +165,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
    * held in memory.
    */
   #isDueToWrite(): boolean {
-    return this.#fullness(this.#sound()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);
+    return this.#fullness(this.#usableStore()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);
   }
 
   /** The size of the uncommitted changes, as a fraction of what this shard may keep in memory. */
@@ -179,7 +179,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     const before = this.#damaged;
     try {
       const result = change();
-      this.checkSound(before?.reads ?? 0);
+      this.throwIfDamaged(before?.reads ?? 0);
       return result;
     } catch (error) {
       if (this.#damaged !== before) this.#broken = this.#damaged?.found;
@@ -191,16 +191,16 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#damaged?.reads ?? 0;
   }
 
-  override checkSound(damagedReads: number): void {
+  override throwIfDamaged(damagedReads: number): void {
     if (this.#damaged !== undefined && this.#damaged.reads > damagedReads) throw this.#damaged.thrown;
-    this.#sound();
+    this.#usableStore();
   }
 
   override lookup(query: unknown): unknown {
-    this.#sound();
+    this.#usableStore();
     const { damagedReads } = this;
     const answer = super.lookup(query);
-    this.checkSound(damagedReads);
+    this.throwIfDamaged(damagedReads);
     return answer;
   }
 
@@ -228,7 +228,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#mirror = undefined;
     this.#broken = undefined;
     this.clear();
-    await this.#sound().clear();
+    await this.#usableStore().clear();
     const { disk, tables, mirror } = this.#openTables();
     this.#hasTables = true;
     await this.recoverInto(
@@ -262,12 +262,12 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   #openTables(): Opened {
-    const disk = this.#sound();
+    const disk = this.#usableStore();
     const tables = { objects: disk.table(objectKind()), rows: disk.table(ROW_KIND) };
     return { disk, tables, mirror: new DiskMirror(disk.table(ROW_KIND)) };
   }
 
-  #sound(): DiskStore {
+  #usableStore(): DiskStore {
     if (this.#disk === undefined) throw new Error("the store of objects is not open");
     if (this.#broken !== undefined) throw this.#broken;
     return this.#disk;
@@ -282,7 +282,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   async #writeOnce(): Promise<void> {
-    const disk = this.#sound();
+    const disk = this.#usableStore();
     if (this.#mirror === undefined) throw new Error("the store of objects is not complete");
     if (this.#hasTables && isRetired(this)) {
       disk.discard();

@@ -93,7 +93,7 @@ export class Part implements ProxyHandler<Tree> {
   get(_: Tree, key: string | symbol): unknown {
     const from = this.copy ?? this.original;
     const value = (from as Record<string | symbol, unknown>)[key];
-    if (typeof value === "function" && Array.isArray(from)) return this.#quick(key) ?? value;
+    if (typeof value === "function" && Array.isArray(from)) return this.#fastArrayMethod(key) ?? value;
     if (typeof value !== "object" || value === null || typeof key === "symbol") return value;
     // The key `__proto__` from a caller must not lead to the prototype of all objects of the host.
     if (!Object.hasOwn(from, key)) return undefined;
@@ -105,7 +105,7 @@ export class Part implements ProxyHandler<Tree> {
   }
 
   /** Fast `shift`, `unshift` and `splice`, which bypass the proxy's traps: a queue in a state may be long. */
-  #quick(key: string | symbol): unknown {
+  #fastArrayMethod(key: string | symbol): unknown {
     if (key !== "shift" && key !== "unshift" && key !== "splice") return undefined;
     const part = this;
     const shown = (value: unknown): unknown =>

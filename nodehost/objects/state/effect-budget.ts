@@ -19,7 +19,7 @@ const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 const TASK_FACTOR = 1.25;
 
 /** The limits for one command. */
-export interface EffectRoom {
+export interface EffectLimits {
   /** The budget of the shard. */
   readonly bytesMax: number;
   /** Effects that earlier commands have started, and that are not applied yet. */
@@ -53,15 +53,15 @@ export class EffectBudget {
   }
 
   /** Says why there is no capacity for `bytes` more; undefined if there is. */
-  blockReason(incarnation: number, effect: string, bytes: number, room: EffectRoom): string | undefined {
-    const factor = room.isTask ? TASK_FACTOR : 1;
+  blockReason(incarnation: number, effect: string, bytes: number, limits: EffectLimits): string | undefined {
+    const factor = limits.isTask ? TASK_FACTOR : 1;
     const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;
-    const fullness = (this.#bytes + room.proposedBytes + bytes) / (factor * room.bytesMax);
+    const fullness = (this.#bytes + limits.proposedBytes + bytes) / (factor * limits.bytesMax);
     if (ofObject > (fullness > 1 ? LARGE_BYTES : factor * LIMITS.objectEffectsBytesMax)) {
       return "too many effects of this object are unfinished";
     }
     if (fullness > 2) return "too many effects of this shard are unfinished";
-    const isLargest = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE * room.bytesMax;
+    const isLargest = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE * limits.bytesMax;
     return isLargest ? "too many effects of this name are unfinished" : undefined;
   }
 

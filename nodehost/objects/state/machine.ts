@@ -79,7 +79,7 @@ import {
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
-import { afterOrder, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
+import { afterSplitStep, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
 import { encodedObjectReader, Stored } from "./stored-object.js";
 import { isOfEffect } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
@@ -368,9 +368,9 @@ export abstract class ShardMachine {
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
     Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
-    Freeze: { needs: "splits", frozen: "all", apply: (m, r, kind) => m.#obey(r, kind) },
-    Thaw: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
-    Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#obey(r, kind) },
+    Freeze: { needs: "splits", frozen: "all", apply: (m, r, kind) => m.#applySplitStep(r, kind) },
+    Thaw: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
+    Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
   });
 
   /** True for an entry of upkeep, and for outcomes that do nothing but remove objects. */
@@ -448,9 +448,9 @@ export abstract class ShardMachine {
     this.#sealIfDrained();
   }
 
-  #obey(r: ValueReader, kind: number): void {
+  #applySplitStep(r: ValueReader, kind: number): void {
     const before = this.#split;
-    this.#split = afterOrder(before, kind, r, isPaused(this));
+    this.#split = afterSplitStep(before, kind, r, isPaused(this));
     if (this.#split === before) return;
     this.#sealIfDrained();
     if (isRetired(this)) this.#dropObjects();
@@ -621,7 +621,7 @@ export abstract class ShardMachine {
   }
 
   /** Throws the error of the last such read, if there was one since `damagedReads` had this value. */
-  checkSound(_damagedReads: number): void {}
+  throwIfDamaged(_damagedReads: number): void {}
 
   /** A query is a function of the same process, which runs while the state may be read. */
   lookup(query: unknown): unknown {

@@ -84,7 +84,7 @@ export function takesMessagesOf({ phase, shardId }: SplitState, from: ShardId): 
 }
 
 /** The state after a freeze, thaw or retire entry. It is the same object if the entry changes nothing. */
-export function afterOrder(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
+export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
   const children = kind === EntryKind.Retire ? readChildren(r) : [];

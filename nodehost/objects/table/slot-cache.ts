@@ -115,7 +115,8 @@ export class SlotCache {
   add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
     const before = this.bytes;
-    const isKept = wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#comesAgain(slot)));
+    const isKept =
+      wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
     if (isKept) this.#kept.push(slot, slot.weigh());
     // A few bytes can decode to a large tree, so count at least the average size of the kept slots.
     else trial.push(slot, Math.max(roughBytes, Math.floor(this.#kept.bytes / Math.max(1, this.#kept.length))));
@@ -176,7 +177,7 @@ export class SlotCache {
    * True if the key was seen recently. Also remembers the key. A slot that already has a size only left the cache to be
    * changed, which does not count as a second use.
    */
-  #comesAgain({ key, bytes }: CachedSlot): boolean {
+  #wasSeenRecently({ key, bytes }: CachedSlot): boolean {
     if (bytes > 0) return false;
     let hash = 0;
     for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);

@@ -305,7 +305,11 @@ export class Expirer {
   }
 
   /** Decides what runs after all of the object's timers have run: the results of its effects, and then the expiry. */
-  #finish(object: Expiring, { expiry, last, owned, results }: Rest, { now }: Step): readonly Task[] | undefined {
+  #finish(
+    object: Expiring,
+    { expiry, last, owned, results }: RemainingTasks,
+    { now }: Step,
+  ): readonly Task[] | undefined {
     const unfinished = this.#effects.unfinished(expiry, owned);
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
@@ -340,7 +344,7 @@ export class Expirer {
 }
 
 /** The tasks of an object whose timers have run. */
-interface Rest {
+interface RemainingTasks {
   readonly expiry: Expiry;
   /** The task of the expiry. */
   readonly last: Task;

@@ -83,7 +83,7 @@ export class Inbox {
     return this.#closed;
   }
 
-  #demandRoom(): void {
+  #throwIfFull(): void {
     const { machine, shardId, budgets } = this.#replica;
     const { messageBytes, parkedBytes } = machine.tasks;
     const waitingBytes = this.#waiting.bytes;
@@ -101,7 +101,7 @@ export class Inbox {
     const { machine, shardId } = this.#replica;
     // A frozen shard runs no messages, so its inbox would never get free space. Its own messages only move from its
     // outbox, and need none.
-    if (mayRun("delivery", machine)) this.#demandRoom();
+    if (mayRun("delivery", machine)) this.#throwIfFull();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
     if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: HoldState.Broken }));

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { orderShard, type SplitHost } from "../../../nodehost/agent/split-requests.js";
-import { splitObjects } from "../../../nodehost/objects/admin/split-orders.js";
+import { createSplitHooks } from "../../../nodehost/objects/admin/split-orders.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { Slicer } from "../../../shared/scheduling/slicer.js";
@@ -21,7 +21,7 @@ const Box = defineObject("box", {
 
 function freeze(shards: SplitShards): Promise<void> {
   const { env, world } = shards;
-  const splits = splitObjects({ machineOf: () => shards.machine(), slicer: new Slicer(env, 500) }, () =>
+  const splits = createSplitHooks({ machineOf: () => shards.machine(), slicer: new Slicer(env, 500) }, () =>
     shards.replica().backlog(),
   );
   const objects = { splits, call: (call: ObjectCall) => shards.replica().calls.call(call, {}) };
