@@ -79,6 +79,7 @@ export { RequestState } from "./engine/index.js";
 // For programs that run hosts and masters: start and stop a gRPC server, read a directory's identity, find a
 // deployment.
 export { bindServer, closeServer } from "./grpc/grpc-service.js";
+export type { App, AppCallbacks, HostStartContext } from "./host/app.js";
 export { NodeHost } from "./host/nodehost.js";
 export {
   type Instance,
@@ -91,9 +92,11 @@ export type { LogDb } from "./logdb/port.js";
 export { type PeerBuild, type PeerRules, withPeerRules } from "./peers/peer-rules.js";
 export type { Compression, StateAt } from "./rsm/index.js";
 export type {
-  App,
+  AppFactory,
   ConcurrentStateMachine,
   ConcurrentStateMachineFactory,
+  LeaderCallOptions,
+  LeaderContext,
   MachinePlace,
   OnDiskStateMachine,
   OnDiskStateMachineFactory,

@@ -209,6 +209,8 @@ These metrics appear only where they apply:
   certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
 - \`drumline_access_files_refused\` also appears with TLS, and is 1 while a change to the certificate files
   (\`files="certificates"\`) or the token file (\`files="tokens"\`) is rejected.
+- \`drumline_leader_runs\` and \`drumline_leader_run_errors_total\` appear on a host with a replica of an app that has
+  [\`whileLeader\`](../shards/leader-work.md). They count the calls that have not ended, and the errors that they threw.
 - \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
 
 ## Objects

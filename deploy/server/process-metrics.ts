@@ -7,18 +7,18 @@ const SAMPLE_MS = 100;
 const LAG_FIGURES = ["min", "max", "mean", "p50", "p90", "p99"];
 
 export class ProcessMetrics extends TextMetrics {
-  /** Not the global registry of prom-client, which belongs to the application. */
-  readonly #ofNode = new Registry();
+  /** Node's metrics, and those that apps add in `onHostStart`. The global registry belongs to the application. */
+  readonly promRegistry = new Registry();
 
   constructor() {
     super();
-    collectDefaultMetrics({ register: this.#ofNode, eventLoopMonitoringPrecision: SAMPLE_MS });
-    for (const figure of LAG_FIGURES) subtractInterval(this.#ofNode, figure);
+    collectDefaultMetrics({ register: this.promRegistry, eventLoopMonitoringPrecision: SAMPLE_MS });
+    for (const figure of LAG_FIGURES) subtractInterval(this.promRegistry, figure);
   }
 
   /** The body of `/metrics`. */
   async scrape(): Promise<string> {
-    return `${await this.#ofNode.metrics()}${this.render()}`;
+    return `${await this.promRegistry.metrics()}${this.render()}`;
   }
 }
 

@@ -60,6 +60,8 @@ export interface SingleOptions {
   readonly onFatal: (error: unknown) => void;
   /** Ends the start. */
   readonly signal?: AbortSignal;
+  /** Called when the host serves, before the process reports that it is ready. A rejection ends the start. */
+  readonly onHostOpen?: (host: NodeHost, env: Env) => Promise<void>;
   /** Rejects instead of running on, if no shard of the keyspace can answer. */
   readonly needsObjects?: boolean;
 }
@@ -199,6 +201,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   if (answering > 0 && options.changeLog !== undefined) await ensureChangeLog(starting, options.changeLog);
   for (const text of [...problems, ...newerObjectWarnings(starting)]) warn(env.logger, {}, text);
   const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
+  await options.onHostOpen?.(host, env);
   const readiness = host.watchReadiness();
   started.notReady = () =>
     faultOf(host) || (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));

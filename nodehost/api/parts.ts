@@ -12,6 +12,7 @@ import type { DataReader } from "./data-reader.js";
 import type { EventHub } from "./event-hub.js";
 import type { HostClock } from "./host-clock.js";
 import type { LeaderHub } from "./leader-hub.js";
+import type { LeaderRuns } from "./leader-runs.js";
 
 export interface Parts {
   readonly env: Env;
@@ -26,6 +27,7 @@ export interface Parts {
   readonly engine: Engine;
   readonly reader: DataReader;
   readonly leaders: LeaderHub;
+  readonly leaderRuns: LeaderRuns;
   readonly events: EventHub;
   readonly contacts: PeerContacts;
   readonly level: HostLevel;

@@ -26,6 +26,9 @@ import {
   type OnDiskStateMachineFactory,
   type StateMachineFactory,
 } from "../rsm/index.js";
+import { Calls } from "./calls.js";
+import { exporterOf } from "./exporter.js";
+import type { WhileLeader } from "./leader-runs.js";
 import { checkMembers, checkTarget } from "./options.js";
 import type { Parts } from "./parts.js";
 
@@ -35,10 +38,11 @@ const NO_ROOM_RETRY_MS_MAX = 15_000;
 
 export interface ReplicaStart extends Omit<StartSpec, "config"> {
   readonly config: ReplicaConfig;
+  readonly whileLeader?: WhileLeader | undefined;
 }
 
 /** Creates the state machine of a replica. `app` is "" if it was not started by the name of an app. */
-type MachineSpec = Pick<StartSpec, "app" | "kind" | "make">;
+type MachineSpec = Pick<ReplicaStart, "app" | "kind" | "make" | "whileLeader">;
 
 export function memoryMachine(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
   return appMachine({ name: "", kind: "memory", create }, config);
@@ -53,7 +57,12 @@ export function onDiskMachine(create: OnDiskStateMachineFactory, config: Replica
 }
 
 export function appMachine(app: App, config: ReplicaConfig): MachineSpec {
-  return { app: app.name, kind: app.kind, make: (place) => createMachine(app, config, place) };
+  const given: unknown = app.whileLeader;
+  if (given !== undefined && typeof given !== "function") {
+    throw new OpError("DL_ERR_APP_INVALID", `whileLeader of app "${app.name}" is ${shown(given)}, expected a function`);
+  }
+  const whileLeader = app.whileLeader?.bind(app);
+  return { app: app.name, kind: app.kind, make: (place) => createMachine(app, config, place), whileLeader };
 }
 
 export const WITNESS: MachineSpec = { app: "", kind: "witness", make: undefined };
@@ -66,7 +75,7 @@ export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initi
   throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${shown(given)}, expected { shardId, replicaId }`);
 }
 
-export async function startReplica({ engine, env }: Parts, start: ReplicaStart): Promise<void> {
+export async function startReplica(parts: Parts, start: ReplicaStart): Promise<void> {
   const config = completeConfig(start.config);
   if (config.isWitness !== (start.kind === "witness")) {
     const given = start.kind === "witness" ? "no machine" : `a machine of kind ${start.kind}`;
@@ -77,7 +86,17 @@ export async function startReplica({ engine, env }: Parts, start: ReplicaStart):
     );
   }
   for (const target of start.initialMembers.values()) checkTarget(target);
-  await startInEngine(engine, { ...start, config }, { logger: env.logger, stuckAt: 0, times: 0 });
+  const onStarted = start.whileLeader && leaderRunsOf(parts, start.whileLeader);
+  await startInEngine(
+    parts.engine,
+    { ...start, config },
+    { logger: parts.env.logger, onStarted, stuckAt: 0, times: 0 },
+  );
+}
+
+function leaderRunsOf(parts: Parts, whileLeader: WhileLeader): (replica: Replica) => void {
+  const calls = new Calls(parts.engine, parts.env, exporterOf(parts));
+  return (replica) => parts.leaderRuns.attach(replica, whileLeader, calls);
 }
 
 async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Promise<void> {
@@ -96,6 +115,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });
+  again.onStarted?.(replica);
   void lost?.then(() => {
     again.logger.warn(nameOf(replica), "the state machine was lost with its thread: the replica is started again");
     return startAgain(engine, replica, { spec, again }, "DL_ERR_SHARD_NOT_READY");
@@ -106,6 +126,8 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
 /** Earlier automatic restarts of a replica. */
 interface Again {
   readonly logger: Logger;
+  /** Called after the first start, and after each restart. */
+  readonly onStarted: ((replica: Replica) => void) | undefined;
   /** Applied index at which the state machine last found the disk full, and the number of retries there. */
   readonly stuckAt: Index;
   readonly times: number;

@@ -49,6 +49,8 @@ test("an invalid module is refused with the missing or wrong part", () => {
     [{ app: { ...good, kind: undefined } }, /app\.kind is missing/],
     [{ app: { ...good, kind: "disk" } }, /app\.kind is "disk", expected "memory", "concurrent" or "onDisk"/],
     [{ app: { ...good, create: undefined } }, /app\.create is missing/],
+    [{ app: { ...good, whileLeader: "soon" } }, /app\.whileLeader is "soon", expected a function/],
+    [{ app: { ...good, onHostStart: null } }, /app\.onHostStart is null, expected a function/],
     [{ app: { ...good, create: {} } }, /app\.create is a object/],
   ];
   for (const [namespace, message] of cases) {

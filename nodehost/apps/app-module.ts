@@ -26,7 +26,19 @@ export function appFromModule(namespace: unknown, file: string): App {
     throw invalidApp(file, `app.create is ${kindOf(fieldOf(app, "create"))}, expected a function (shardId, replicaId)`);
   }
   if (!isApp(app)) throw invalidApp(file, "app has not the required form");
-  return checkedApp(app, file);
+  return { ...checkedApp(app, file), ...callbacksOf(app, file) };
+}
+
+/** The optional functions of the app, bound to it. */
+function callbacksOf(app: App, file: string): object {
+  const callbacks = ["whileLeader", "onHostStart"].flatMap((name) => {
+    const callback = fieldOf(app, name);
+    if (callback === undefined) return [];
+    if (typeof callback !== "function")
+      throw invalidApp(file, `app.${name} is ${kindOf(callback)}, expected a function`);
+    return [[name, callback.bind(app)]];
+  });
+  return Object.fromEntries(callbacks);
 }
 
 function checkedApp(app: App, file: string): App {

@@ -98,6 +98,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
+  /** Called when it may have begun or ceased to be a leader that has caught up. Set only for apps with `whileLeader`. */
+  onLeadershipChange: (() => void) | undefined;
   readonly #ports: TurnPorts;
   readonly #routes: Routes;
   /** Undefined when empty. Usually a step has only one message. */
@@ -590,6 +592,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#held?.rejectAll(this.whyNotWorking());
     this.#requests?.dropWaiting(this.whyNotWorking());
     this.#requests?.terminateAll(error);
+    this.onLeadershipChange?.();
     this.onStateChange?.();
   }
 
@@ -637,6 +640,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
     if (out.leader !== undefined && this.working) {
       this.#ports.events({ ...this.#event, ...out.leader, type: "leaderUpdated" });
+      this.onLeadershipChange?.();
     }
     if (out.removed === undefined || !this.working) return;
     this.#grace.fence(out.removed);
@@ -693,6 +697,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);
+    this.onLeadershipChange?.();
     this.onStateChange?.();
     this.#readyForOutput();
   }

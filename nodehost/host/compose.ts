@@ -20,6 +20,7 @@ import { DataReader } from "../api/data-reader.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
 import { LeaderHub } from "../api/leader-hub.js";
+import { LeaderRuns } from "../api/leader-runs.js";
 import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { SessionExpiry } from "../api/session-expiry.js";
@@ -118,7 +119,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
     const network = { raftAddress, transport, addressBook, contacts, level, clock, takeDeployment };
-    return { ...network, env, metrics, files, identity, logDb, engine, reader, leaders, events, refuse, close };
+    const replicas = { engine, reader, leaders, leaderRuns: new LeaderRuns(env) };
+    return { ...network, ...replicas, env, metrics, files, identity, logDb, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
     await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});

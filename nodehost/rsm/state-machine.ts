@@ -9,8 +9,9 @@
  * replaced.
  */
 
-import type { Env } from "../../shared/env/env.js";
+import type { Env, Logger } from "../../shared/env/env.js";
 import type { OpError } from "../../shared/errors.js";
+import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { ChangeBudget } from "../../shared/types/change-budget.js";
 import type { SharedByStores } from "../../shared/types/storage.js";
 
@@ -253,8 +254,46 @@ export type OnDiskStateMachineFactory = (
   place: MachinePlace,
 ) => OnDiskStateMachine | Promise<OnDiskStateMachine>;
 
-/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on it. */
-export type App =
+/** Options of the calls of a `LeaderContext`. */
+export interface LeaderCallOptions {
+  /** Time limit in milliseconds. Default 10,000. */
+  readonly timeoutMs?: number;
+  /** Cancels the call. A command that was already sent may still take effect. */
+  readonly signal?: AbortSignal;
+}
+
+/** What one run of an app's `whileLeader` gets. */
+export interface LeaderContext {
+  readonly shardId: number;
+  /** The Raft term of this leadership. A later leader has a higher term, so use it to fence side effects. */
+  readonly term: number;
+  /** Aborts when the replica loses the leadership or stops, and when this run has thrown. */
+  readonly signal: AbortSignal;
+  /**
+   * Proposes a command without a session, and resolves to its result. The command is appended in `term` or never. Once
+   * the signal has aborted, it rejects with DL_ERR_NOT_LEADER. A proposal in flight then may have an unknown outcome.
+   */
+  readonly propose: (command: BytesInput, options?: LeaderCallOptions) => Promise<Result>;
+  /** A linearizable read. Once the signal has aborted, it rejects with DL_ERR_NOT_LEADER. */
+  readonly read: (query: unknown, options?: LeaderCallOptions) => Promise<unknown>;
+  /** The host's logger, with the app, the shard and the term. */
+  readonly logger: Logger;
+}
+
+/** An app, as far as its replicas are concerned. nodehost/host/app.ts has the public type. */
+export type App = AppFactory & LeaderWork;
+
+export interface LeaderWork {
+  /**
+   * Optional: work that only the leader of a shard does. It is called when a replica has become the leader and has
+   * applied all earlier entries. If it returns, it is not called again in that term. If it throws, the error is logged,
+   * and it is called again after a backoff. The run of a former leader may overlap with it for a moment.
+   */
+  whileLeader?(context: LeaderContext): unknown;
+}
+
+/** The required members of an app: its name, the kind of its state machine, and the function that creates one. */
+export type AppFactory =
   | { readonly name: string; readonly kind: "memory"; readonly create: StateMachineFactory }
   | { readonly name: string; readonly kind: "concurrent"; readonly create: ConcurrentStateMachineFactory }
   | { readonly name: string; readonly kind: "onDisk"; readonly create: OnDiskStateMachineFactory };

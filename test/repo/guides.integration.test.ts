@@ -76,6 +76,7 @@ test("the code of the guides compiles", () => {
         "drumline/react": [entryPoint("../shared/web/react/index")],
         "drumline/server": [entryPoint("../deploy/server/index")],
         "drumline/testing": [entryPoint("testing")],
+        "prom-client": [join(ROOT, "node_modules/prom-client/index.d.ts")],
       },
       skipLibCheck: true,
     });

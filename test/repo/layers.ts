@@ -197,6 +197,8 @@ export const LAYERS: readonly Layer[] = [
     ],
     packages: [],
   },
+  // Imports only the type of prom-client's registry.
+  { folder: "nodehost/host/app.ts", may: [...PORTS, ...RSM_TYPES, "nodehost/host/"], packages: ["prom-client"] },
   { folder: "nodehost/tools/", may: API, packages: NODE },
   { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
   {
@@ -303,7 +305,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
   ws: /^shared\/web\/gateway\/(connection|gate)\.ts$/,
   pino: /^deploy\/cli\/process\/pino-logger\.ts$/,
-  "prom-client": /^deploy\/server\/process-metrics\.ts$/,
+  "prom-client": /^(deploy\/server\/process-metrics|nodehost\/host\/app)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
 };
 

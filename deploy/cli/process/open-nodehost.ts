@@ -10,6 +10,7 @@ import { openHost, openObjectsPort } from "../../server/host.js";
 import { startHttp } from "../../server/http-server.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
+import { startApps } from "./host-start.js";
 import { joinMasters } from "./join-masters.js";
 import { onErrorOf } from "./module-errors.js";
 import type { ProcessLife } from "./process-life.js";
@@ -96,6 +97,7 @@ export async function openNodeHost({
   onOpen();
   const objectsAddress = await openObjectsPort(host, values, (close) => life.defer(close));
   const objects = objectsAddress === undefined ? {} : { objectsAddress };
+  await startApps(apps, life, { host, logger: env.logger, metrics: registry.promRegistry });
   life.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);

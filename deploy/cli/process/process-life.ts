@@ -11,12 +11,14 @@ const STDERR = 2;
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
 /** Timers of the environment do not keep the process alive, so this one does. */
 const KEEP_ALIVE_MS = 2 ** 30;
+const EXIT_AFTER_FAILURE_MS = 1_000;
 
 export class ProcessLife {
   readonly #stop = new AbortController();
   readonly #steps: (() => unknown)[] = [];
   readonly #json: boolean;
   #ready = false;
+  #isStartAborted = false;
 
   /** `json`: write failures to stderr as JSON. */
   constructor(json = false) {
@@ -35,6 +37,15 @@ export class ProcessLife {
 
   becomeReady(): void {
     this.#ready = true;
+  }
+
+  /**
+   * Call it before `open` rejects, if an application's code has started in this process. That code gets the signal to
+   * stop, and the process exits even if the code keeps a server or a timer open.
+   */
+  abortStart(): void {
+    this.#isStartAborted = true;
+    this.#stop.abort();
   }
 
   /**
@@ -71,6 +82,8 @@ export class ProcessLife {
       await this.#close(shutdownTimeoutMs);
       // An IPC channel with a listener keeps the process alive.
       if (process.connected) process.disconnect();
+      // The caller needs a moment to print the error and to set the exit code.
+      if (this.#isStartAborted) setTimeout(() => process.exit(), EXIT_AFTER_FAILURE_MS).unref();
       throw error;
     }
     await stopped;
@@ -88,7 +101,9 @@ export class ProcessLife {
     if (process.connected === false) this.#stop.abort();
     else if (process.connected) process.once("disconnect", () => this.#stop.abort());
     return new Promise((resolve) => {
-      this.#stop.signal.addEventListener("abort", () => resolve(), { once: true });
+      // After `abortStart`, the rejection of `open` decides how the process ends.
+      const onAbort = (): void => (this.#isStartAborted ? undefined : resolve());
+      this.#stop.signal.addEventListener("abort", onAbort, { once: true });
     });
   }
 

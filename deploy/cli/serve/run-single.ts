@@ -5,11 +5,13 @@ import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogBound } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
 import { asMain, MAIN } from "../../server/names.js";
+import { ProcessMetrics } from "../../server/process-metrics.js";
 import { SINGLE_DEFAULTS, SINGLE_KEYS, securityOf } from "../../server/settings.js";
 import { type Single, startSingle } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
+import { startApps } from "../process/host-start.js";
 import { loggerOf } from "../process/logger.js";
 import { onErrorOf } from "../process/module-errors.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
@@ -59,6 +61,11 @@ export async function runSingle(serving: Serving): Promise<never> {
       logger,
       signal,
       onFatal,
+      onHostOpen: (host, { metrics }) => {
+        // Without an HTTP port, nothing serves the metrics.
+        const { promRegistry } = metrics instanceof ProcessMetrics ? metrics : new ProcessMetrics();
+        return startApps(apps, life, { host, logger, metrics: promRegistry });
+      },
     });
     // A signal may come while it starts.
     life.defer(async () => await (await starting.catch(() => undefined))?.close());

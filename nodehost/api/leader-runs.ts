@@ -1,0 +1,174 @@
+/**
+ * Calls an app's `whileLeader` while its replica leads. One call is a "run". The replica reports its changes, so a run
+ * needs no polling, and does not keep its shard from quiescing.
+ *
+ * Invariants:
+ * - A run begins only when the replica leads and has applied an entry of its own term, and with it all earlier ones.
+ * - A replica has at most one run whose signal is not aborted.
+ * - A run's proposals are appended only in its term. The engine checks that, because the signal aborts a moment after
+ *   the leadership has ended, and a proposal may be queued by then.
+ * - Nothing waits for a run to end.
+ */
+import { backoffMs } from "../../shared/backoff.js";
+import { type Counter, type Env, type Gauge, pause, type TimerHandle } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { logFieldsOf } from "../../shared/text/thrown.js";
+import type { Term } from "../../shared/types/ids.js";
+import type { Replica } from "../engine/index.js";
+import type { LeaderContext } from "../rsm/index.js";
+import type { ProposalOptions } from "./call-options.js";
+import type { Calls } from "./calls.js";
+import { NodeUser } from "./node-user.js";
+
+/** Delay before a run that has thrown is repeated. It doubles with each failure. */
+const RETRY_MS = 500;
+const RETRY_MS_MAX = 30_000;
+/** The backoff starts over after a run that has lasted this long. */
+const HEALTHY_RUN_MS = 60_000;
+
+export type WhileLeader = (context: LeaderContext) => unknown;
+
+/** The runs of all replicas of a host. */
+export class LeaderRuns {
+  readonly #env: Env;
+  /** Created with the first replica that has a `whileLeader`. */
+  #meter: RunMeter | undefined;
+
+  constructor(env: Env) {
+    this.#env = env;
+  }
+
+  /** Runs `whileLeader` in each of the replica's leaderships, until the replica stops. */
+  attach(replica: Replica, whileLeader: WhileLeader, calls: Calls): void {
+    this.#meter ??= new RunMeter(this.#env);
+    const runner = new Runner(replica, whileLeader, { calls, env: this.#env, meter: this.#meter });
+    replica.onLeadershipChange = () => runner.update();
+    runner.update();
+  }
+}
+
+class RunMeter {
+  readonly errors: Counter;
+  readonly #gauge: Gauge;
+  #running = 0;
+
+  constructor({ metrics }: Env) {
+    this.errors = metrics.counter("drumline_leader_run_errors_total", "Runs of whileLeader that threw an error");
+    this.errors.add(0);
+    this.#gauge = metrics.gauge("drumline_leader_runs", "Calls of whileLeader that have not ended");
+    this.#gauge.set(0);
+  }
+
+  addRunning(change: 1 | -1): void {
+    this.#running += change;
+    this.#gauge.set(this.#running);
+  }
+}
+
+interface RunnerParts {
+  readonly calls: Calls;
+  readonly env: Env;
+  readonly meter: RunMeter;
+}
+
+/** The runs of one replica. */
+class Runner {
+  readonly #replica: Replica;
+  readonly #whileLeader: WhileLeader;
+  readonly #parts: RunnerParts;
+  /** The term in which runs may take place now; 0 if there is none. */
+  #term: Term = 0;
+  /** Aborts the latest run. */
+  #controller: AbortController | undefined;
+  /** Begins the next run. */
+  #timer: TimerHandle | undefined;
+  #failures = 0;
+
+  constructor(replica: Replica, whileLeader: WhileLeader, parts: RunnerParts) {
+    this.#replica = replica;
+    this.#whileLeader = whileLeader;
+    this.#parts = parts;
+  }
+
+  /** Follows the state of the replica. Called during turns, so a run begins only afterwards. */
+  update(): void {
+    const { raft, rsm, working } = this.#replica;
+    const term = working && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
+    if (term === this.#term) return;
+    this.#term = term;
+    this.#failures = 0;
+    this.#timer?.cancel();
+    this.#timer = term === 0 ? undefined : this.#parts.env.timers.after(0, () => void this.#run(term));
+    this.#abort();
+  }
+
+  #abort(): void {
+    const controller = this.#controller;
+    this.#controller = undefined;
+    controller?.abort();
+  }
+
+  async #run(term: Term): Promise<void> {
+    const { env, meter } = this.#parts;
+    // The core may have stepped down since the replica's last turn.
+    this.update();
+    if (this.#term !== term) return;
+    this.#controller = new AbortController();
+    const context = this.#contextOf(term, this.#controller.signal);
+    const startMs = env.now();
+    meter.addRunning(1);
+    try {
+      await this.#whileLeader(context);
+    } catch (error) {
+      this.update();
+      // Libraries report an abort in many ways, so no error after it counts as a failure.
+      if (context.signal.aborted) context.logger.debug(logFieldsOf(error), "whileLeader ended with its leadership");
+      else this.#retry(context, error, env.now() - startMs);
+    } finally {
+      meter.addRunning(-1);
+    }
+  }
+
+  #retry({ term, logger }: LeaderContext, error: unknown, ranMs: number): void {
+    const { env, meter } = this.#parts;
+    if (ranMs >= HEALTHY_RUN_MS) this.#failures = 0;
+    const retryInMs = backoffMs(RETRY_MS, RETRY_MS_MAX, this.#failures);
+    this.#failures += 1;
+    meter.errors.add(1);
+    logger.error({ ...logFieldsOf(error), retryInMs }, "whileLeader threw an error, and will be called again");
+    this.#timer = env.timers.after(retryInMs, () => void this.#run(term));
+    // The failed run may have left timers or other work behind.
+    this.#abort();
+  }
+
+  #contextOf(term: Term, signal: AbortSignal): LeaderContext {
+    const { shardId, replicaId, app } = this.#replica;
+    const user = new NodeUser(this.#parts.calls, shardId);
+    const checkRunning = (): void => {
+      if (!signal.aborted) return;
+      throw new OpError("DL_ERR_NOT_LEADER", `this run of whileLeader, in term ${term} of shard ${shardId}, has ended`);
+    };
+    // Yields to the event loop first. Otherwise a run that retries without a pause would block its host.
+    const rejectEnded = async (): Promise<void> => {
+      await pause(this.#parts.env.timers, 1);
+      checkRunning();
+    };
+    return {
+      shardId,
+      term,
+      signal,
+      logger: this.#parts.env.logger.child({ app, shardId, replicaId, term }),
+      propose: async (command, options) => {
+        if (signal.aborted) await rejectEnded();
+        const bound: ProposalOptions = { ...options, leaderTerm: term };
+        return await user.syncPropose(undefined, command, bound);
+      },
+      read: async (query, options) => {
+        if (signal.aborted) await rejectEnded();
+        const answer = await user.syncRead(query, options);
+        checkRunning();
+        return answer;
+      },
+    };
+  }
+}

@@ -1,0 +1,30 @@
+/** The public type of an app. It adds to the engine's type what only a process with a whole host can offer. */
+import type { Registry } from "prom-client";
+import type { Logger } from "../../shared/env/env.js";
+import type { AppFactory, LeaderWork } from "../rsm/state-machine.js";
+import type { NodeHost } from "./nodehost.js";
+
+/** What an app's `onHostStart` gets. */
+export interface HostStartContext {
+  /** The open host. The command closes it. */
+  readonly host: NodeHost;
+  /** Aborts when the process begins to shut down, before the host hands its leaderships over. */
+  readonly signal: AbortSignal;
+  /** The host's logger, with the name of the app. */
+  readonly logger: Logger;
+  /** The prom-client registry behind `/metrics`. */
+  readonly metrics: Registry;
+}
+
+/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on it. */
+export type App = AppFactory & AppCallbacks;
+
+/** The optional members of an app. */
+export interface AppCallbacks extends LeaderWork {
+  /**
+   * Optional: starts code beside the host, such as a server. `drumline nodehost` and `drumline serve` call it once per
+   * host, and report the host as ready only when it has returned. If it throws, the host does not start.
+   * `NodeHost.open` does not call it, because a program that embeds a host runs such code itself.
+   */
+  onHostStart?(context: HostStartContext): unknown;
+}
