@@ -17,8 +17,8 @@ export interface BlockStream {
   queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
   /** The block has packed an answer. The stream calls its `flush` before it queues or sends any other. */
   onPacked(block: BlockAnswers): void;
-  /** Counts answered calls for the window. */
-  onAnswered(sinceMs: TimeMs, calls: number): void;
+  /** Records the latency of answered calls. */
+  onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
   errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
 }
 
@@ -105,7 +105,7 @@ export class BlockAnswers implements CallBatch {
     const { stream, id, sinceMs } = this.#block;
     const { leaderReplicaId, leaderTerm } = this.#leader();
     this.#packed = undefined;
-    stream.onAnswered(sinceMs, count);
+    stream.onAnswered(this.shardId, sinceMs, count);
     stream.queue({ id, objectBlock: { answers: writer.finish(), leaderReplicaId, leaderTerm } }, memory, count);
   }
 
@@ -127,7 +127,7 @@ export class BlockAnswers implements CallBatch {
       this.fail(position, error);
       return;
     }
-    stream.onAnswered(sinceMs, 1);
+    stream.onAnswered(this.shardId, sinceMs, 1);
     stream.queue({ id, position: position + 1, objectCall: { value, refusal, index, ...this.#leader() } }, memory, 1);
     this.#onEnded();
   }

@@ -324,7 +324,7 @@ test("ShardClient does not repeat a call that waited too long in the client", as
   t.after(() => client.close());
   const patient = Array.from({ length: 512 }, () => client.propose(1, "x", PATIENT));
   await eventually("the window is full", () => taken === 512);
-  const attempts = t.mock.method(client.host(address), "propose");
+  const attempts = t.mock.method(client.host(address), "sendProposal");
   assert.equal(await endOf(client.propose(1, "x", { timeoutMs: 500 })), "DL_ERR_SYSTEM_BUSY rejected");
   assert.equal(attempts.mock.callCount(), 1);
   stuck.open();

@@ -9,8 +9,9 @@ import type { ServerDuplexStream } from "@grpc/grpc-js";
 import type { CallLimits } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
+import type { CallSlices } from "../../shared/scheduling/call-slices.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
-import { isSafeUint, type TimeMs } from "../../shared/types/ids.js";
+import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js";
 import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
 import {
   type AnswerSent,
@@ -27,6 +28,7 @@ import { CallTurns, SLICE_CALLS } from "./call-turns.js";
 import { CALLS_MIN, CallWindow } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
 import type { RoutedCalls } from "./routed-calls.js";
+import { ShardWaits } from "./shard-waits.js";
 
 /** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
@@ -50,18 +52,22 @@ export interface CallStreamsOptions {
   readonly limits?: Pick<CallLimits, "of">;
   /** Tells the window what calls cost, and counts the calls that clients have shed. */
   readonly meter?: OverloadMeter;
+  /** Tells which shards wait for the event loop. */
+  readonly slices?: Pick<CallSlices, "hasWaiting">;
 }
 
 export class CallStreams {
   readonly #options: CallStreamsOptions;
   readonly #window: CallWindow;
   readonly #turns: CallTurns;
+  readonly #waits: ShardWaits;
   readonly #streams = new Set<CallStream>();
   #isClosing = false;
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
     this.#window = new CallWindow(options.meter);
+    this.#waits = new ShardWaits(options.slices);
     this.#turns = new CallTurns(options.env.now, (call) => options.env.timers.soon(call));
   }
 
@@ -75,6 +81,7 @@ export class CallStreams {
     const stream = new CallStream(duplex, this.#options, {
       window: this.#window,
       turns: this.#turns,
+      waits: this.#waits,
       share: () => this.#share(),
     });
     this.#streams.add(stream);
@@ -127,12 +134,14 @@ interface Waiting {
 interface Shared {
   readonly window: CallWindow;
   readonly turns: CallTurns;
+  readonly waits: ShardWaits;
   /** The present window of one stream. */
   readonly share: () => number;
 }
 
 class CallStream implements BlockStream {
   readonly #turns: CallTurns;
+  readonly #waits: ShardWaits;
   readonly #duplex: CallsDuplex;
   readonly #window: CallWindow;
   readonly #options: CallStreamsOptions;
@@ -162,8 +171,9 @@ class CallStream implements BlockStream {
   #onEmpty: (() => void) | undefined;
   lastCallMs = Number.NEGATIVE_INFINITY;
 
-  constructor(duplex: CallsDuplex, options: CallStreamsOptions, { window, turns, share }: Shared) {
+  constructor(duplex: CallsDuplex, options: CallStreamsOptions, { window, turns, waits, share }: Shared) {
     this.#turns = turns;
+    this.#waits = waits;
     this.#duplex = duplex;
     this.#window = window;
     this.#options = options;
@@ -209,6 +219,8 @@ class CallStream implements BlockStream {
       if (shardId && shed && isSafeUint(shardId) && isSafeUint(shed))
         this.#options.meter?.addRejected(shardId, shed, "client");
     }
+    if (message.slowShardIds?.length && !this.#isFull && !this.#isEnded)
+      this.#send([], false, this.#waits.report(message.slowShardIds, this.#options.env.now()));
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
@@ -248,7 +260,7 @@ class CallStream implements BlockStream {
       else if (objects && call.forward) answer = { id, ...(await objects.forward(call.forward, limit)) };
       else throw notImplemented();
       memory.takeAnswer(sizeOf(answer));
-      this.onAnswered(sinceMs, weightOf(call));
+      this.onAnswered(shardIdOf(call), sinceMs, weightOf(call));
     } catch (error) {
       answer = { id, error: this.errorOf(error) };
     }
@@ -279,9 +291,10 @@ class CallStream implements BlockStream {
     memory.takeRequest(bytes);
   }
 
-  onAnswered(sinceMs: TimeMs, calls: number): void {
+  onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void {
     const doneMs = this.#options.env.now();
     this.#window.onAnswer(doneMs - sinceMs, doneMs, calls);
+    this.#waits.onAnswer(shardId, doneMs - sinceMs, doneMs);
   }
 
   errorOf(error: unknown): ReturnType<typeof errorToWire> {
@@ -365,12 +378,12 @@ class CallStream implements BlockStream {
     memory.end();
   }
 
-  #send(answers: AnswerSent[], takesBlocks = false): void {
+  #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
     // A window below the usual minimum is not enforced: it can shrink abruptly, while a burst is already on its way.
     const enforced = Math.ceil(windowCalls * Math.max(1, CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
-    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks };
+    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };
     const message = this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply;
     const bytes = answers.reduce((sum, answer) => sum + sizeOf(answer), 0);
     this.#countUnsent(bytes);
@@ -394,6 +407,11 @@ function notImplemented(): OpError {
   return new OpError("DL_ERR_NOT_IMPLEMENTED", "this kind of call needs a newer version on the host", {
     outcome: "rejected",
   });
+}
+
+/** 0 for a forwarded call of an object, which says nothing about this host's replica. */
+function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: CallGot): ShardId {
+  return (propose ?? read ?? proposeBatch ?? objectCall ?? objectList)?.shardId ?? 0;
 }
 
 function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: AnswerSent): number {

@@ -92,7 +92,8 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   });
   const objects = new ObjectService({ host, registry, forwarder, isGuarded: guard !== undefined });
   const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
-  const streams = new CallStreams({ calls, objects, env, limits, meter: host.slicer.calls.meter });
+  const slices = host.slicer.calls;
+  const streams = new CallStreams({ calls, objects, env, limits, meter: slices.meter, slices });
   const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
   const serveLocal = (stream: CallsDuplex): void => {
     limits.addLocal(stream.metadata);

@@ -137,20 +137,15 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
   await assert.rejects(shards.callObject(CALL, PATIENT), { code: "DL_ERR_CLOSED" });
 });
 
-test("a call goes to a third host only when one of two silent hosts has answered", async (t) => {
+test("a call goes to a third host if the first two respond, although their replicas never answer it", async (t) => {
   const hosts = await Hosts.open(t, 3, API);
   const asked: number[] = [];
-  const late: (() => void)[] = [];
   const done = { value: Buffer.from("done"), index: 1 };
   const addresses = [0, 1, 2].map((i) => {
     hosts.host(i).attachObjects(
       fake(() => {
         asked.push(i);
-        // The first attempt, which has timed out in the client, fails during the third. A success would end the call.
-        if (asked.length === 3) late[0]?.();
-        if (i === 2) return done;
-        if (asked.length > 2) throw new OpError("DL_ERR_SHARD_NOT_READY");
-        return new Promise((_, reject) => late.push(() => reject(new OpError("DL_ERR_TIMEOUT"))));
+        return i === 2 ? done : new Promise(() => {});
       }),
     );
     return hosts.host(i).apiAddress;
@@ -158,7 +153,7 @@ test("a call goes to a third host only when one of two silent hosts has answered
   const shards = new ShardClient(async () => addresses);
   t.after(() => shards.close());
   assert.deepEqual(await shards.callObject(CALL, PATIENT), done);
-  assert.deepEqual([asked.slice(0, 3), asked.at(-1)], [[0, 1, 0], 2]);
+  assert.deepEqual([asked.slice(0, 2), asked.at(-1)], [[0, 1], 2]);
 });
 
 test("objects learn the authenticated name of their caller, who needs the role data", async (t) => {

@@ -8,4 +8,10 @@ export { HostOrder } from "./hosts/host-order.js";
 export { Newest } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isOfShard } from "./hosts/retry.js";
 // `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the question goes through another host.
-export { CONNECT_MS as ASK_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, RESPONSE_MS as RELAY_MS } from "./hosts/timing.js";
+export {
+  CONNECT_MS as ASK_MS,
+  DEFAULT_TIMEOUT_MS,
+  GRACE_MS,
+  RESPONSE_MS as RELAY_MS,
+  SILENCE_MS,
+} from "./hosts/timing.js";

@@ -62,6 +62,12 @@ export class CallSlices {
     return !this.#isInSlice && queue.spentMs < this.#queueMs && this.#spentMs < this.#hostMs;
   }
 
+  /** True if work of this shard waits for a later round. */
+  hasWaiting(shardId: ShardId): boolean {
+    for (const queue of this.#waiting) if (queue.shardId === shardId) return true;
+    return false;
+  }
+
   /** Begins a slice, and returns the time at which it must end. It always has the full length, so batches stay large. */
   begin(startMs: TimeMs): TimeMs {
     this.#isInSlice = true;

@@ -6,6 +6,8 @@ const UNDER_LOAD = {
   unseen: "only the load scenarios of the system simulator stress the real client",
 } as const;
 
+const MANY_CLIENTS = ["test/sim/system/many-clients.integration.test.ts"];
+
 export const CLIENT: readonly Mutant[] = [
   {
     id: "client-broken-stream-is-rejected",
@@ -56,4 +58,20 @@ export const CLIENT: readonly Mutant[] = [
     replace: "",
     invariant: "a slow call that has moved to a second host times out (C6)",
   },
-].map((mutant) => ({ ...mutant, ...UNDER_LOAD }));
+  {
+    id: "client-leaves-a-busy-shard",
+    file: "shared/client/hosts/call-stream.ts",
+    find: "this.#noteWait(shardId ?? 0, waitMs ?? 0)",
+    replace: "this.#noteWait(shardId ?? 0, Math.min(0, waitMs ?? 0))",
+    invariant: "a query that waits behind the calls of other clients is repeated on another host",
+    tests: MANY_CLIENTS,
+  },
+  {
+    id: "client-retries-a-lasting-overload",
+    file: "shared/client/shards/attempts.ts",
+    find: "if (!mayStillSucceed && overloaded.has(",
+    replace: "if (mayStillSucceed && overloaded.has(",
+    invariant: "with many clients, an overload is rejected only at the timeout",
+    tests: MANY_CLIENTS,
+  },
+].map((mutant) => ({ ...UNDER_LOAD, ...mutant }));

@@ -6,6 +6,7 @@
  * their expected wait is short.
  */
 import type { ShardId } from "../../types/ids.js";
+import { OverloadPeriod } from "./overload-period.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
@@ -43,6 +44,8 @@ export interface QueuedCall {
   weight: number;
   /** Set by the queue: the weight of the shard's open calls and of the lane when this one began to wait. */
   ahead?: number;
+  /** Set by the queue: the call was sent, and the client has stopped waiting for its answer. */
+  isAbandoned?: boolean;
   /** The caller already has its result, so the call is not sent any more. */
   readonly isSettled: boolean;
 }
@@ -64,9 +67,7 @@ export class CallLane<Call extends QueuedCall> {
   #weight = 0;
   /** The number of calls by key. Most lanes never have a call, and so need no map. */
   #counts: Map<string, number> | undefined;
-  /** The longest timeout of the calls that were rejected in the current overload, and the time when the overload ends. */
-  #rejectedTimeoutMs = 0;
-  #overloadEndMs = 0;
+  readonly overload = new OverloadPeriod(OBSERVED_SHARE);
 
   get length(): number {
     return this.#in.length + this.#out.length;
@@ -129,19 +130,11 @@ export class CallLane<Call extends QueuedCall> {
     if (first === undefined) return false;
     const waitedMs = nowMs - first.askedMs;
     const expectedMs = (waitedMs * (open + this.#weight)) / Math.max(1, first.ahead ?? 0);
-    const isOverloaded = nowMs < this.#overloadEndMs && timeoutMs <= this.#rejectedTimeoutMs;
+    const isOverloaded = this.overload.covers(timeoutMs, nowMs);
     if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
     // A queue that is stalled, as during an election, says nothing about the throughput that follows.
     const isMeasured = waitedMs > timeoutMs * OBSERVED_SHARE && progressMs > first.askedMs;
     return isMeasured && expectedMs > waitMaxMs(timeoutMs);
-  }
-
-  noteRejection(timeoutMs: number, nowMs: number): void {
-    const isOverloaded = nowMs < this.#overloadEndMs;
-    // Callers with short timeouts must not prolong an overload for the callers with longer timeouts.
-    if (isOverloaded && timeoutMs < this.#rejectedTimeoutMs * OBSERVED_SHARE) return;
-    this.#rejectedTimeoutMs = isOverloaded ? Math.max(this.#rejectedTimeoutMs, timeoutMs) : timeoutMs;
-    this.#overloadEndMs = nowMs + timeoutMs * OBSERVED_SHARE;
   }
 
   #countOf(key: string | undefined): number {

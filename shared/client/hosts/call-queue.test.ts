@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { QueuedCall } from "./call-lane.js";
-import { CallQueue, WAITING_MAX } from "./call-queue.js";
+import { CallQueue, SHARD_WINDOW_BYTES, WAITING_MAX } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -230,4 +230,31 @@ test("other objects do not wait until a hot object has shrunk to a smaller windo
   for (const call of sent.splice(0).slice(0, 4)) queue.answered(call);
   queue.advance(0);
   assert.deepEqual([names(), queue.open], [["a", "b"], 5]);
+});
+
+for (const isSeparate of [true, false]) {
+  test(`small calls pass the waiting large ${isSeparate ? "proposals" : "calls of other objects"} of their shard`, () => {
+    const { queue, names } = open(1_024, 4 * SHARD_WINDOW_BYTES);
+    const add = (name: string, bytes: number, object = name): void => {
+      const call = { shardId: 1, name, bytes, weight: 1, askedMs: 0, timeoutMs: 1_000, isSettled: false };
+      queue.add(isSeparate ? { ...call, isSeparate: bytes > 1 } : { ...call, key: object });
+    };
+    for (const name of ["a", "b", "c", "d"]) add(name, SHARD_WINDOW_BYTES / 2);
+    add("small", 1);
+    add("after d", 1, "d");
+    assert.deepEqual(names(), isSeparate ? ["a", "b", "small", "after d"] : ["a", "b", "small"]);
+  });
+}
+
+test("abandoned calls leave the window to other shards, but still count for their own", () => {
+  const { queue, add, names } = open(8);
+  const stuck = [...add(1, 4), ...add(2, 4)];
+  names();
+  for (const call of stuck) queue.abandon(call);
+  add(1);
+  add(3);
+  assert.deepEqual(names(), ["3.0"]);
+  for (const call of stuck) queue.answered(call);
+  queue.advance(0);
+  assert.deepEqual([names(), queue.open], [["1.0"], 2]);
 });

@@ -2,13 +2,14 @@
  * Decides when the calls to one host are sent. Calls beyond the window that the host grants wait here, where they cost
  * the host nothing, and shards take turns.
  *
- * A shard has two lanes (call-lane.ts), which also take turns. The calls of hot objects move to the second lane, so that
- * they wait and are rejected without the rest of their shard. All waiting calls of one object are in the same lane.
+ * A shard has up to three lanes (call-lane.ts), which also take turns. The calls of hot objects have their own lane, and
+ * so do large calls. These therefore wait and are rejected without the rest of their shard. All waiting calls of one
+ * object are in the same lane.
  *
  * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
  * open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks,
- * the calls of a shard beyond its half do not count. A shard also waits while `SHARD_WINDOW_BYTES` of its calls are open,
- * because the host has to read all of them before a small call to another shard.
+ * the calls of a shard beyond its half do not count. A call also waits while its shard has `SHARD_WINDOW_BYTES` open in
+ * calls of its size, large or small, because the host has to read all of them before a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { CallLane, type QueuedCall, waitMaxMs } from "./call-lane.js";
@@ -16,16 +17,23 @@ import { NEVER } from "./fate.js";
 
 /** A call is sent while less than this is open for its shard, so no call is too large. */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
+/** A call of an object is large from this size. Other calls are large if they do not use the stream, which keeps their order. */
+const LARGE_BYTES = 32 * 1024;
 /** With this many waiting calls in total, a shard that has waiting calls accepts only repeatable calls. */
 export const WAITING_MAX = 131_072;
 
 interface Shard<Call extends QueuedCall> {
   readonly shardId: ShardId;
   open: number;
-  openBytes: number;
+  /** The part of `open` that the client has stopped waiting for. */
+  abandoned: number;
+  smallBytes: number;
+  largeBytes: number;
   readonly main: CallLane<Call>;
   hot: CallLane<Call> | undefined;
-  isHotNext: boolean;
+  large: CallLane<Call> | undefined;
+  /** The lanes that exist. The one that has sent last is at the end. */
+  readonly lanes: CallLane<Call>[];
   /** The slots that were freed while the shard exceeded its share, less twice those that `#mayPass` has reused. */
   freedExcess: number;
   /** When the host last served a call of this shard. */
@@ -64,36 +72,35 @@ export class CallQueue<Call extends QueuedCall> {
   /** Sends the call, keeps it until it fits into the window, or rejects it. */
   add(call: Call): void {
     const shard = this.#shardOf(call.shardId);
-    if (this.#waiting === 0 && this.#fits(call) && this.#maySend(shard)) this.#start(shard, call);
-    else if (call.isRetry !== true && this.sheds(call.shardId, call.timeoutMs, call.isRepeatable, call.key))
+    if (this.#waiting === 0 && this.#fits(call) && this.#maySend(shard, call)) this.#start(shard, call);
+    else if (call.isRetry !== true && this.sheds(call.shardId, call.timeoutMs, call.isRepeatable, call))
       this.#reject(call);
     else this.#enqueue(shard, call);
   }
 
   #enqueue(shard: Shard<Call>, call: Call): void {
     const hasTurn = hasWaiting(shard);
-    const lane = laneOf(shard, call.key);
+    const lane = laneOf(shard, call);
     this.#waiting += 1;
     call.ahead = shard.open + lane.weight;
     lane.push(call);
-    if (lane === shard.main && lane.isDominatedBy(call.key)) {
-      shard.hot ??= new CallLane();
+    if (lane !== shard.hot && lane.isDominatedBy(call.key)) {
+      shard.hot ??= addLane(shard);
       lane.moveTo(shard.hot, call.key);
     }
-    if (hasTurn) return;
-    this.#turns.push(shard);
-    this.#fill();
+    if (!hasTurn) this.#turns.push(shard);
+    if (lane.length === 1 || !hasTurn) this.#fill();
   }
 
   /** True if a new call must be rejected. It then counts as rejected, so the caller need not create it. */
-  sheds(shardId: ShardId, timeoutMs: number, isRepeatable = false, key?: string): boolean {
+  sheds(shardId: ShardId, timeoutMs: number, isRepeatable = false, call?: Call): boolean {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
     if (shard === undefined || !hasWaiting(shard)) return false;
-    const lane = laneOf(shard, key);
+    const lane = call === undefined ? shard.main : laneOf(shard, call);
     const isFull = !isRepeatable && this.#waiting >= WAITING_MAX;
-    const progress = { open: shard.open, progressMs: this.#progressMsOf(shard), nowMs: this.#nowMs };
+    const progress = { open: shard.open, progressMs: this.#progressMsOf(shard, lane), nowMs: this.#nowMs };
     if (!isFull && !lane.wouldWaitTooLong(timeoutMs, progress)) return false;
-    lane.noteRejection(timeoutMs, this.#nowMs);
+    lane.overload.noteRejection(timeoutMs, this.#nowMs);
     return true;
   }
 
@@ -104,11 +111,26 @@ export class CallQueue<Call extends QueuedCall> {
       shard.servedMs = this.#nowMs;
       this.#servedMs = this.#nowMs;
     }
-    this.#addOpen(shard, -call.weight);
+    this.#addOpen(shard, -call.weight, call.isAbandoned === true ? -call.weight : 0);
     shard.freedExcess = this.#freeSlotsOf(shard) > 0 ? 0 : shard.freedExcess + call.weight;
-    shard.openBytes -= call.bytes;
-    this.#openBytes -= streamBytesOf(call);
+    this.#addBytes(shard, call, -1);
     this.#forgetIfIdle(shard);
+  }
+
+  /**
+   * The host keeps an abandoned call until its timeout, so the call still counts for its shard. It leaves the window,
+   * which two stuck shards would otherwise fill for that long.
+   */
+  abandon(call: Call): void {
+    call.isAbandoned = true;
+    this.#addOpen(this.#shardOf(call.shardId), 0, call.weight);
+  }
+
+  /** An open call of the shard was still waiting for its turn on the host at `progressMs`. */
+  onProgress(shardId: ShardId, progressMs: number): void {
+    const shard = this.#shardOf(shardId);
+    shard.servedMs = Math.max(shard.servedMs, progressMs);
+    this.#servedMs = Math.max(this.#servedMs, progressMs);
   }
 
   /** Sets the window that the host grants, and sends the calls that fit. */
@@ -128,31 +150,32 @@ export class CallQueue<Call extends QueuedCall> {
   #fill(): void {
     let skipped = 0;
     for (let shard = this.#turns[0]; shard !== undefined && skipped < this.#turns.length; shard = this.#turns[0]) {
+      for (const lane of shard.lanes) this.#dropExpired(lane);
+      if (hasWaiting(shard) && this.#isWindowFull) return;
       const lane = this.#nextLaneOf(shard);
-      const call = lane.first;
-      if (call !== undefined && this.#isWindowFull) return;
-      const isReady = call !== undefined && (this.#maySend(shard) || this.#mayPass(shard));
+      const call = lane?.first;
       // A large command blocks the queue until it fits. Otherwise smaller commands would pass it forever.
-      if (isReady && !this.#fits(call)) return;
+      if (call !== undefined && !this.#fits(call)) return;
       this.#turns.shift();
-      if (isReady) {
+      if (lane !== undefined && call !== undefined) {
         this.#takeFirst(lane);
-        shard.isHotNext = lane === shard.main;
+        if (shard.lanes.at(-1) !== lane) shard.lanes.push(...shard.lanes.splice(shard.lanes.indexOf(lane), 1));
         skipped = 0;
         this.#start(shard, call);
-      } else if (call !== undefined) skipped += 1;
+      } else if (hasWaiting(shard)) skipped += 1;
       if (hasWaiting(shard)) this.#turns.push(shard);
       else this.#forgetIfIdle(shard);
     }
   }
 
-  /** The lane whose turn it is. It is empty only if both are. */
-  #nextLaneOf(shard: Shard<Call>): CallLane<Call> {
-    const { main, hot, isHotNext } = shard;
-    this.#dropExpired(main);
-    if (hot === undefined) return main;
-    this.#dropExpired(hot);
-    return hot.length > 0 && (isHotNext || main.length === 0) && !this.#mayPass(shard) ? hot : main;
+  /** The lane whose turn it is, among those whose first call may be sent. */
+  #nextLaneOf(shard: Shard<Call>): CallLane<Call> | undefined {
+    if (this.#mayPass(shard)) return shard.main;
+    for (const lane of shard.lanes) {
+      const { first } = lane;
+      if (first !== undefined && this.#maySend(shard, first)) return lane;
+    }
+    return undefined;
   }
 
   /** Removes the calls before the first one that is still worth sending. */
@@ -161,7 +184,7 @@ export class CallQueue<Call extends QueuedCall> {
       if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call.timeoutMs)) return;
       this.#takeFirst(lane);
       if (call.isSettled) continue;
-      lane.noteRejection(call.timeoutMs, this.#nowMs);
+      lane.overload.noteRejection(call.timeoutMs, this.#nowMs);
       this.#reject(call);
     }
   }
@@ -172,15 +195,17 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** A shard that has used up its share waits for its own calls. Any other shard waits for the whole window. */
-  #progressMsOf(shard: Shard<Call>): number {
-    return this.#maySend(shard) ? this.#servedMs : shard.servedMs;
+  #progressMsOf(shard: Shard<Call>, { first }: CallLane<Call>): number {
+    return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
   }
 
   /** `progressMs` is when the host last served a call for which the visited call had to wait. */
   forEachWaiting(visit: (call: Call, progressMs: number) => void): void {
     for (const shard of this.#turns) {
-      const progressMs = this.#progressMsOf(shard);
-      for (const lane of [shard.main, shard.hot]) lane?.visitAll((call) => visit(call, progressMs));
+      for (const lane of shard.lanes) {
+        const progressMs = this.#progressMsOf(shard, lane);
+        lane.visitAll((call) => visit(call, progressMs));
+      }
     }
   }
 
@@ -188,8 +213,8 @@ export class CallQueue<Call extends QueuedCall> {
   drain(): Call[] {
     const calls: Call[] = [];
     for (const shard of this.#turns) {
-      for (const lane of [shard.main, shard.hot]) {
-        for (let call = lane?.shift(); call !== undefined; call = lane?.shift()) calls.push(call);
+      for (const lane of shard.lanes) {
+        for (let call = lane.shift(); call !== undefined; call = lane.shift()) calls.push(call);
       }
     }
     this.#turns = [];
@@ -206,24 +231,30 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** Waiting shards get equal shares. Otherwise two hot shards would take back every slot that a third shard frees. */
-  #maySend({ open, openBytes }: Shard<Call>): boolean {
-    return (
-      open === 0 || (open * Math.max(2, this.#turns.length) < this.#window.calls && openBytes < SHARD_WINDOW_BYTES)
-    );
+  #maySend({ open, smallBytes, largeBytes }: Shard<Call>, call: Call): boolean {
+    const hasSlot = open * Math.max(2, this.#turns.length) < this.#window.calls;
+    return open === 0 || (hasSlot && (isLarge(call) ? largeBytes : smallBytes) < SHARD_WINDOW_BYTES);
   }
 
   /**
    * After the window has shrunk, a hot object's open calls can keep their shard above its share for seconds. The other
    * objects get every second slot that becomes free in that time.
    */
-  #mayPass({ main, hot, freedExcess, openBytes }: Shard<Call>): boolean {
-    return freedExcess >= 2 && hot !== undefined && main.length > 0 && openBytes < SHARD_WINDOW_BYTES;
+  #mayPass({ main, hot, freedExcess, smallBytes }: Shard<Call>): boolean {
+    return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_WINDOW_BYTES;
   }
 
-  #addOpen(shard: Shard<Call>, weight: number): void {
+  #addOpen(shard: Shard<Call>, weight: number, abandoned = 0): void {
     this.#open -= this.#countedOf(shard);
     shard.open += weight;
+    shard.abandoned += abandoned;
     this.#open += this.#countedOf(shard);
+  }
+
+  #addBytes(shard: Shard<Call>, call: Call, sign: 1 | -1): void {
+    if (isLarge(call)) shard.largeBytes += sign * call.bytes;
+    else shard.smallBytes += sign * call.bytes;
+    this.#openBytes += sign * streamBytesOf(call);
   }
 
   #freeSlotsOf({ open }: Shard<Call>): number {
@@ -235,15 +266,14 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #countedOf(shard: Shard<Call>): number {
-    return shard.open + Math.min(0, this.#freeSlotsOf(shard));
+    return Math.min(shard.open - shard.abandoned, this.#shareOfShard);
   }
 
   #start(shard: Shard<Call>, call: Call): void {
     call.weight = Math.min(call.weight, Math.max(1, this.#freeSlotsOf(shard)));
     shard.freedExcess = Math.max(0, shard.freedExcess - 2);
     this.#addOpen(shard, call.weight);
-    shard.openBytes += call.bytes;
-    this.#openBytes += streamBytesOf(call);
+    this.#addBytes(shard, call, 1);
     this.#send(call, Math.max(call.askedMs, this.#nowMs));
   }
 
@@ -254,13 +284,17 @@ export class CallQueue<Call extends QueuedCall> {
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
+      const main = new CallLane<Call>();
       shard = {
         shardId,
         open: 0,
-        openBytes: 0,
-        main: new CallLane(),
+        abandoned: 0,
+        smallBytes: 0,
+        largeBytes: 0,
+        main,
         hot: undefined,
-        isHotNext: false,
+        large: undefined,
+        lanes: [main],
         freedExcess: 0,
         servedMs: NEVER,
       };
@@ -274,10 +308,26 @@ function streamBytesOf({ isSeparate, bytes }: QueuedCall): number {
   return isSeparate === true ? 0 : bytes;
 }
 
-function hasWaiting({ main, hot }: Shard<QueuedCall>): boolean {
-  return main.length > 0 || (hot !== undefined && hot.length > 0);
+function isLarge({ key, bytes, isSeparate }: QueuedCall): boolean {
+  return bytes >= LARGE_BYTES && (key !== undefined || isSeparate === true);
 }
 
-function laneOf<Call extends QueuedCall>({ main, hot }: Shard<Call>, key: string | undefined): CallLane<Call> {
-  return hot?.has(key) === true ? hot : main;
+function hasWaiting({ lanes }: Shard<QueuedCall>): boolean {
+  for (const { length } of lanes) if (length > 0) return true;
+  return false;
+}
+
+function laneOf<Call extends QueuedCall>(shard: Shard<Call>, call: Call): CallLane<Call> {
+  const { main, hot, large } = shard;
+  if (hot?.has(call.key) === true) return hot;
+  if (large?.has(call.key) === true) return large;
+  if (!isLarge(call) || main.has(call.key)) return main;
+  shard.large ??= addLane(shard);
+  return shard.large;
+}
+
+function addLane<Call extends QueuedCall>({ lanes }: Shard<Call>): CallLane<Call> {
+  const lane = new CallLane<Call>();
+  lanes.push(lane);
+  return lane;
 }

@@ -12,7 +12,7 @@ import type { Connection } from "./connection.js";
 import { NEVER } from "./fate.js";
 import { HostLink } from "./host-link.js";
 import { Liveness } from "./liveness.js";
-import type { Question, RepeatableCall } from "./open-calls.js";
+import { type Question, type RepeatableCall, requestOf } from "./open-calls.js";
 
 const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
 
@@ -116,7 +116,7 @@ test("a blocked host keeps a read, but no proposal, and no call that came after 
   await pass(2_000);
   assert.deepEqual(await Promise.all(ends), [
     "answer at 8000",
-    "timeout at 9000",
+    "timeout at 9950",
     "timeout at 2000",
     "timeout at 3500",
   ]);
@@ -168,7 +168,7 @@ test("the next message tells the host how many calls the queue has rejected", as
   }
   await pass(50);
   assert.deepEqual(
-    written.map(({ shed }) => shed),
+    written.filter(({ calls }) => calls).map(({ shed }) => shed),
     [null, [{ shardId: 1, calls: 3 }], null],
   );
 });
@@ -181,5 +181,36 @@ test("a queued attempt keeps its place while the host serves its shard, and move
     streams[0]?.push({ ...GREETING, answers: [{ id, read: {} }] });
   }
   await pass(3_000);
-  assert.equal(await last, "timeout at 5000");
+  assert.equal(await last, "timeout at 5050");
+});
+
+test("a host gets the remaining time of the call, and a forwarder only that of the attempt", async (t) => {
+  const { written, attempt, pass } = openLink(t);
+  for (const question of [{ read: {} }, { forward: { objectCall: {} } }]) void attempt(question, 10_000);
+  await pass(50);
+  const timeouts = written.flatMap(({ calls }) => calls ?? []).map((call) => requestOf(call).timeoutMs);
+  assert.deepEqual(timeouts, [9_950, 1_950]);
+});
+
+test("a sent attempt stays for as long as its host reports that calls wait, and then for its limit", async (t) => {
+  const { streams, written, attempt, pass } = openLink(t);
+  const end = attempt({ read: {} }, 10_000);
+  for (let second = 0; second < 8; second++) {
+    await pass(1_000);
+    assert.deepEqual(written.at(-1), { slowShardIds: [1] });
+    streams[0]?.push({ ...GREETING, waits: [{ shardId: 1, waitMs: 3_000 }] });
+  }
+  assert.equal(await end, "timeout at 5000");
+});
+
+test("a host that responds while its replica is stuck does not count as silent, until its stream ends", async (t) => {
+  const { link, streams, pass } = openLink(t);
+  const limit = { timeoutMs: 2_000, parent: parentOf({}, 10_000, 10_000) };
+  const ended = link.ask(1, { read: {} }, limit).catch((error) => error);
+  await pass(3_000);
+  const error = await ended;
+  assert.deepEqual([error.isAnswered, error.isHostResponsive], [false, true]);
+  streams[0]?.push(null);
+  await pass(50);
+  assert.equal(error.isHostResponsive, false);
 });

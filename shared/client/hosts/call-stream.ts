@@ -27,7 +27,7 @@ import {
 } from "../../wire/index.js";
 import { CallQueue, WAITING_MAX } from "./call-queue.js";
 import type { Connection } from "./connection.js";
-import { decideFate } from "./fate.js";
+import { decideFate, NEVER } from "./fate.js";
 import { Gathering, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
@@ -47,7 +47,7 @@ import {
   singleCall,
   singleToWire,
 } from "./open-calls.js";
-import { CONNECT_MS, POLL_MS } from "./timing.js";
+import { CONNECT_MS, GRACE_MS, POLL_MS } from "./timing.js";
 
 /** The rejection of a call that would wait too long in this client. */
 export class BacklogError extends OpError {
@@ -74,10 +74,17 @@ export class OldHostError extends OpError {
 /** The timeout of a call that the host has not answered, not even with a timeout of its own. */
 export class SilenceError extends OpError {
   readonly #call: { readonly isAnswered: boolean };
+  readonly #isResponsive: () => boolean;
 
-  constructor(call: { readonly isAnswered: boolean }) {
+  constructor(call: { readonly isAnswered: boolean }, isResponsive = (): boolean => false) {
     super("DL_ERR_TIMEOUT");
     this.#call = call;
+    this.#isResponsive = isResponsive;
+  }
+
+  /** True while the host responds although it has the call. Then only its replica makes no progress. */
+  get isHostResponsive(): boolean {
+    return this.#isResponsive();
   }
 
   /** True once the answer has arrived after all. Then the host, or this process, was only slow. */
@@ -90,6 +97,8 @@ export class SilenceError extends OpError {
 const IDLE_MS = 1_000;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
+/** After this time without progress, the client asks the host whether the call is waiting for its turn. */
+const ASK_WAIT_MS = 500;
 
 type Call = SingleCall | PackedCall;
 
@@ -122,6 +131,9 @@ export class CallStream {
   #rejected: Pick<Call, "reject">[] = [];
   /** The number of calls of each shard that were rejected since the last message. The host reports them to operators. */
   readonly #shed = new Map<ShardId, number>();
+  /** How long the calls of each shard wait on the host, from the answers and reports since the last tick. */
+  readonly #waits = new Map<ShardId, number>();
+  #askedWaitsMs = NEVER;
   #ticks = 0;
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
@@ -222,7 +234,7 @@ export class CallStream {
     call.isSent = true;
     call.startedMs = nowMs;
     if (!isPacked(call)) {
-      const separate = call.transport?.sendSeparately?.(call.leftMs(nowMs));
+      const separate = call.transport?.sendSeparately?.(call.leftMs(nowMs), call.limitMs);
       if (separate !== undefined) {
         void this.#awaitSeparate(call, separate);
         return;
@@ -318,7 +330,7 @@ export class CallStream {
     return shed;
   }
 
-  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks }: CallsReplySent): void {
+  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks, waits }: CallsReplySent): void {
     if (takesBlocks === true) this.#takesBlocks = true;
     const nowMs = this.#env.now();
     this.#usedMs = nowMs;
@@ -326,6 +338,7 @@ export class CallStream {
     this.#owingTicks = 0;
     this.#connection.liveness.onHeard();
     for (const answer of answers ?? []) this.#onAnswer(answer);
+    for (const { shardId, waitMs } of waits ?? []) this.#noteWait(shardId ?? 0, waitMs ?? 0);
     if (goingAway === true) this.#leave(lastId ?? 0);
     else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0, nowMs);
     if (this.#wait !== undefined && this.#waitMs() === 0) this.#schedule();
@@ -335,9 +348,16 @@ export class CallStream {
     const id = answer.id ?? 0;
     const sent = this.#open.get(id);
     if (sent === undefined) return;
-    this.#gathering.onAnswer(this.#usedMs - sent.sentMs);
+    const latencyMs = this.#usedMs - sent.sentMs;
+    this.#gathering.onAnswer(latencyMs);
+    // Hosts before version 0.9 report no waits, so the client also learns from its own answers.
+    if (latencyMs >= GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
+  }
+
+  #noteWait(shardId: ShardId, waitMs: number): void {
+    this.#waits.set(shardId, Math.max(waitMs, this.#waits.get(shardId) ?? 0));
   }
 
   /** Returns false if more of the answer follows. */
@@ -347,7 +367,7 @@ export class CallStream {
     if (read?.data) call.parts?.push(read.data);
     if (answer.more === true) return false;
     // A forwarder that names a silent host does not answer for it.
-    call.isAnswered = !call.content.forward || error?.code !== "DL_ERR_UNREACHABLE";
+    call.isAnswered = !call.isForwarded || error?.code !== "DL_ERR_UNREACHABLE";
     this.#queue.answered(call, !error?.retryable);
     if (error) call.reject(errorFromWire(error));
     else {
@@ -428,23 +448,48 @@ export class CallStream {
 
   #checkSent(nowMs: number): void {
     const { state, trafficMs } = this.#connection.liveness;
+    const slowShardIds = new Set<ShardId>();
     let hanging = 0;
     const check = (call: Call | undefined): void => {
       if (call === undefined) return;
       if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
-      const fate = call.isSettled ? "wait" : decideFate(call, state, trafficMs, nowMs);
+      if (this.#waits.size > 0) this.#updateProgress(call, nowMs);
+      const quietMs = nowMs - Math.max(call.startedMs, call.progressMs, this.#askedWaitsMs);
+      if (quietMs >= (call.isSettled ? ASK_WAIT_MS : Math.min(ASK_WAIT_MS, call.limitMs / 2)))
+        slowShardIds.add(call.shardId);
+      const fate = call.isSettled ? "wait" : decideFate(call, state, Math.max(trafficMs, call.progressMs), nowMs);
       if (fate === "hold") call.parent?.onHeld();
-      else if (fate !== "wait") {
-        this.#owesReply = true;
-        call.parent?.onAbandoned();
-        call.reject(new SilenceError(call));
-      }
+      else if (fate !== "wait") this.#abandon(call);
     };
     for (const sent of this.#open.values()) {
       if (sent instanceof CallBlock) sent.calls.forEach(check);
       else check(sent);
     }
     this.#gathering.tick(hanging);
+    this.#waits.clear();
+    if (slowShardIds.size === 0 || this.#isEnded || state.isSilent) return;
+    this.#askedWaitsMs = nowMs;
+    this.#duplex.write({ slowShardIds: [...slowShardIds] } satisfies CallsRequestSent);
+  }
+
+  /**
+   * A call makes progress until it is older than the wait of its shard. So a call that was lost is given up, even if
+   * the shard answers later calls.
+   */
+  #updateProgress(call: Call, nowMs: number): void {
+    const waitMs = this.#waits.get(call.shardId);
+    if (waitMs === undefined || call.isForwarded) return;
+    call.progressMs = Math.max(call.progressMs, Math.min(nowMs, call.startedMs + waitMs));
+    this.#queue.onProgress(call.shardId, call.progressMs);
+  }
+
+  /** The host keeps the call, so a late answer may still arrive. */
+  #abandon(call: Call): void {
+    const hasResponded = this.#connection.liveness.watchResponse();
+    this.#owesReply = true;
+    this.#queue.abandon(call);
+    call.parent?.onAbandoned();
+    call.reject(new SilenceError(call, () => !call.isForwarded && !this.#isEnded && hasResponded()));
   }
 
   /** The queue itself checks only its oldest calls, which may have longer timeouts than the calls behind them. */

@@ -66,7 +66,9 @@ export class HostLink {
       return Promise.reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`));
     }
     const isSeparate = bytes > STREAMED_BYTES_MAX && !objectCall;
-    const sendSeparately = isSeparate ? (leftMs: number) => this.#askUnary(question, limit, leftMs) : undefined;
+    const sendSeparately = isSeparate
+      ? (leftMs: number, limitMs: number) => this.#askUnary(question, limit, leftMs, limitMs)
+      : undefined;
     const transport = { convert, sendSeparately };
     if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, transport);
     return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, transport));
@@ -98,8 +100,9 @@ export class HostLink {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
   }
 
-  async #askUnary(question: Question, { signal, parent }: CallLimit, leftMs: number): Promise<AnswerSent> {
-    const limit = limitOf(leftMs, signal, parent);
+  /** The host gets `leftMs`, and the attempt may make no progress for `limitMs`. */
+  async #askUnary(question: Question, given: CallLimit, leftMs: number, limitMs: number): Promise<AnswerSent> {
+    const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + GRACE_MS) };
     requestOf(question).timeoutMs = leftMs;
     const { propose, proposeBatch, read } = question;
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };

@@ -83,6 +83,12 @@ export class Liveness {
     return this.#tickedMs - this.#trafficMs <= SILENCE_MS;
   }
 
+  /** Returns a function that tells whether the host has been heard since this moment, and has not fallen silent again. */
+  watchResponse(): () => boolean {
+    const heard = this.#heard;
+    return () => this.#heard !== heard && !this.#isSilent;
+  }
+
   get state(): HostState {
     const nowMs = this.#env.now();
     return {

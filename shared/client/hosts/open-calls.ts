@@ -9,8 +9,13 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
 import { type AnswerSent, bytesOf, type CallSent, weightOf } from "../../wire/index.js";
 import type { QueuedCall } from "./call-lane.js";
-import type { AttemptState } from "./fate.js";
+import { type AttemptState, NEVER } from "./fate.js";
 import { GATHER_MAX_MS } from "./gathering.js";
+
+/** The longest timeout that a repeatable call gives a host. It bounds how long a stuck replica keeps an abandoned attempt. */
+const HOST_TIMEOUT_MAX_MS = 600_000;
+/** The share of its timeout that a call gives up in order to join a block. */
+const BLOCK_SHARE = 0.02;
 
 /** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
 export type Question = Omit<CallSent, "id">;
@@ -20,7 +25,10 @@ export interface CallLimit {
   /** The time that the host gets, if that is less. */
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
-  /** Set for an attempt that is safe to repeat. The timeouts above then limit only the time without progress. */
+  /**
+   * Set for an attempt that is safe to repeat. The timeouts above then limit only the time without progress, and the host
+   * gets all the time that the call has left.
+   */
   readonly parent?: RepeatableCall | undefined;
 }
 
@@ -80,10 +88,12 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** When its message was written; set only for a single call. */
   sentMs = 0;
   timeoutMs = 0;
-  /** The longest time that the host gets. */
-  hostMs: number;
-  /** The client's own time limit, a little longer than `hostMs`. */
-  readonly limitMs: number;
+  /** The time limit of the attempt. */
+  attemptMs: number;
+  /** `attemptMs`, and some time for the host's answer to arrive. */
+  readonly #withGraceMs: number;
+  /** Until when the call is known to have waited for its turn on the host. */
+  progressMs = NEVER;
   readonly parent: RepeatableCall | undefined;
   /** Set for a single call. */
   transport: SingleTransport | undefined;
@@ -92,6 +102,9 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   isSent = false;
   isSettled = false;
   isAnswered = false;
+  isAbandoned = false;
+  /** The host only passes the call to another host. */
+  isForwarded = false;
   ahead = 0;
   /** Data of a large answer that arrives in parts. */
   parts: Uint8Array[] | undefined;
@@ -100,8 +113,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
     this.shardId = shardId;
     this.content = content;
     this.settler = settler;
-    this.hostMs = limit.hostMs ?? limit.timeoutMs;
-    this.limitMs = limit.timeoutMs;
+    this.attemptMs = limit.hostMs ?? limit.timeoutMs;
+    this.#withGraceMs = limit.timeoutMs;
     this.parent = limit.parent;
   }
 
@@ -117,9 +130,21 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
     return this.transport?.sendSeparately !== undefined;
   }
 
+  /**
+   * True if the host gets more time than the attempt has, because it must judge its backlog by the caller's timeout. A
+   * forwarder gets the attempt's limit, because only the forwarder can see that the other host is silent.
+   */
+  get #outlastsAttempt(): boolean {
+    return this.attemptMs < this.timeoutMs && !this.isForwarded;
+  }
+
+  get limitMs(): number {
+    return this.#outlastsAttempt ? this.attemptMs : this.#withGraceMs;
+  }
+
   get endMs(): number {
     // The condition also covers a call without a time limit, for which the difference is not a number.
-    const graceMs = this.isSent && this.limitMs > this.hostMs ? this.limitMs - this.hostMs : 0;
+    const graceMs = this.isSent && this.#withGraceMs > this.attemptMs ? this.#withGraceMs - this.attemptMs : 0;
     return this.askedMs + this.timeoutMs + graceMs;
   }
 
@@ -129,15 +154,17 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   /** The wait in the queue counts against the timeout of the call, but not against the limit of one attempt. */
   get hostEndMs(): number {
-    return Math.min(this.startedMs + this.hostMs, this.askedMs + this.timeoutMs);
+    const hostMs = this.#outlastsAttempt ? Math.max(this.attemptMs, HOST_TIMEOUT_MAX_MS) : this.attemptMs;
+    return Math.min(this.startedMs + hostMs, this.askedMs + this.timeoutMs);
   }
 
   onQueued(env: Pick<ClientEnv, "now">): void {
     const { parent } = this;
     // The parent has just read the clock, which is a noticeable part of the cost of a call.
-    this.askedMs = parent === undefined ? env.now() : parent.endMs - parent.remainingMs;
+    this.askedMs =
+      parent !== undefined && Number.isFinite(parent.endMs) ? parent.endMs - parent.remainingMs : env.now();
     this.startedMs = this.askedMs;
-    this.timeoutMs = parent === undefined ? this.hostMs : parent.remainingMs;
+    this.timeoutMs = parent === undefined ? this.attemptMs : parent.remainingMs;
   }
 
   resolve(result: Result): void {
@@ -157,7 +184,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   /** The timeout that is sent, so that the host stops when the client stops waiting. */
   leftMs(nowMs: number): number {
-    return Math.max(1, Math.round(this.hostEndMs - nowMs));
+    return wireTimeoutOf(this.hostEndMs, nowMs);
   }
 
   #end(): boolean {
@@ -168,10 +195,15 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 }
 
+/** On the wire, a timeout of 0 means the default. */
+function wireTimeoutOf(endMs: number, nowMs: number): number {
+  return Math.max(1, Math.round(endMs - nowMs));
+}
+
 export interface SingleTransport<T = unknown> {
   readonly convert: (answer: AnswerSent) => T;
   /** Set for a call that is too large for the stream. It waits in the same queue, and then calls this function. */
-  readonly sendSeparately?: ((timeoutMs: number) => Promise<AnswerSent>) | undefined;
+  readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;
 }
 
 export type SingleCall = OpenCall<Question, unknown>;
@@ -184,7 +216,8 @@ export function singleCall(
   limit: CallLimit,
 ): SingleCall {
   const call = new OpenCall(shardId, question, settler, limit);
-  call.hostMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  call.attemptMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  call.isForwarded = Boolean(question.forward);
   call.key = question.objectCall?.key ?? undefined;
   call.bytes = bytesOf(question);
   call.weight = weightOf(question);
@@ -211,15 +244,20 @@ export function singleToWire(call: SingleCall, id: number, nowMs: number): CallS
 
 /** Calls of objects for one shard that have one id on the stream (shared/objects/call-block.ts). */
 export class CallBlock {
+  readonly shardId: ShardId;
   /** By position. An answered call leaves a gap. */
   readonly calls: (PackedCall | undefined)[] = [];
   /** When it left. */
   sentMs = 0;
   #open = 0;
+  /** The range of the calls' deadlines. The whole block gets the earliest one. */
+  #earliestMs = Number.POSITIVE_INFINITY;
+  #latestMs = Number.NEGATIVE_INFINITY;
   /** Undefined once the block has left. */
   #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;
 
   constructor(first: PackedCall) {
+    this.shardId = first.shardId;
     this.#packing = { first, packer: new CallPacker() };
     this.add(first);
   }
@@ -232,9 +270,13 @@ export class CallBlock {
   add(call: PackedCall): boolean {
     if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;
     const { first, packer } = this.#packing;
-    // All calls of a block get the deadline of the first call. Timeouts are sent as whole milliseconds.
-    const laterMs = call.hostEndMs - first.hostEndMs;
-    if (laterMs < -1 || laterMs > GATHER_MAX_MS || !sharesHeader(call.content, first.content)) return false;
+    const { hostEndMs } = call;
+    const earliestMs = Math.min(this.#earliestMs, hostEndMs);
+    const latestMs = Math.max(this.#latestMs, hostEndMs);
+    const toleranceMs = Math.max(GATHER_MAX_MS, BLOCK_SHARE * (earliestMs - call.startedMs));
+    if (latestMs - earliestMs > toleranceMs || !sharesHeader(call.content, first.content)) return false;
+    this.#earliestMs = earliestMs;
+    this.#latestMs = latestMs;
     packer.add(call.content);
     this.calls.push(call);
     this.#open += 1;
@@ -249,7 +291,7 @@ export class CallBlock {
     const { shardId, id: callId, caller = null, needsSchema = null } = first.content;
     const objectBlock = {
       shardId,
-      timeoutMs: first.leftMs(nowMs),
+      timeoutMs: wireTimeoutOf(this.#earliestMs, nowMs),
       caller,
       needsSchema,
       client: callId?.client ?? null,

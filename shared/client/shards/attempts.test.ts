@@ -10,6 +10,7 @@ import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { Attempts, type Hosts } from "./attempts.js";
+import { OverloadedShards } from "./overloaded-shards.js";
 import { QuickMethods } from "./quick-methods.js";
 import { Retries } from "./retries.js";
 import { SilentHosts } from "./silent-hosts.js";
@@ -26,6 +27,7 @@ const HOSTS: Hosts = {
   onUnreachable() {},
   forget() {},
   quickMethods: new QuickMethods(),
+  overloaded: new OverloadedShards(),
   retries: new Retries(REAL_CLIENT_ENV),
 };
 
@@ -55,6 +57,21 @@ test("a read that the client's own queue rejects tries each other replica once",
   const read = new Attempts(hosts, 1, undefined, { call, again: () => true, from: "random", share: 0.5 });
   await assert.rejects(read.run(HANG_MS), BacklogError);
   assert.deepEqual(tried, ["a", "b", "c"]);
+});
+
+test("a host's rejection for overload is retried until a call has failed that way, and is then final", async () => {
+  const error = new OpError("DL_ERR_SYSTEM_BUSY", "", { fields: { reason: "overloaded" } });
+  const hosts = { ...HOSTS, overloaded: new OverloadedShards(), of: () => [{ address: "a" } as HostClient] };
+  const attemptsOf = async (timeoutMs: number, rejections: number): Promise<number> => {
+    let attempts = 0;
+    const call = () => (attempts++ < rejections ? Promise.reject(error) : Promise.resolve());
+    await new Attempts(hosts, 1, undefined, { call, again: () => true }).run(timeoutMs).catch(() => {});
+    return attempts;
+  };
+  assert.equal(await attemptsOf(HANG_MS, 1), 2);
+  hosts.overloaded.onFailure(1, HANG_MS, REAL_CLIENT_ENV.now());
+  assert.equal(await attemptsOf(HANG_MS, 1), 1);
+  assert.equal(await attemptsOf(2 * HANG_MS, 1), 2, "a caller with a longer timeout");
 });
 
 test("a replica is avoided after a timeout only if it had the time to answer", async () => {

@@ -18,6 +18,7 @@ import type { ReadFrom } from "../hosts/host-order.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
 import { GRACE_MS, RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
+import type { OverloadedShards } from "./overloaded-shards.js";
 import type { MethodName, QuickMethods } from "./quick-methods.js";
 import type { Retries } from "./retries.js";
 
@@ -85,6 +86,7 @@ export interface Hosts {
   forget(shardId: ShardId): void;
   readonly retries: Retries;
   readonly quickMethods: QuickMethods;
+  readonly overloaded: OverloadedShards;
 }
 
 /** As a `Settler`, it receives the result of the attempt in flight. */
@@ -121,8 +123,10 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   /** A host's rejection of an object that is too new, and whether another host of this round may serve it later. */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
-  /** The queue for a host has rejected this read, so the current round is the last. */
+  /** A rejection for overload that makes the current round the last. */
   #overload: OpError | undefined;
+  /** A host has rejected an attempt for overload. */
+  #wasOverloaded = false;
 
   constructor(hosts: Hosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: Attempt<T>) {
     this.#hosts = hosts;
@@ -203,6 +207,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   }
 
   #reject(error: unknown): void {
+    if (this.#wasOverloaded && (this.#overload !== undefined || this.#leftMs() <= GRACE_MS))
+      this.#hosts.overloaded.onFailure(this.#shardId, this.#timeoutMs, this.#hosts.env.now());
     this.#takeCaller()?.reject(this.#attempt.explain?.(error) ?? error);
   }
 
@@ -233,8 +239,9 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
-    // Other hosts would only forward to the same busy leader.
-    if (host === undefined || (this.#isBusy && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0)) {
+    // Other hosts would only forward to the same busy leader. But they can answer a query, so the last round asks them.
+    const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
+    if (host === undefined || skipsOthers) {
       this.#endRound(hosts, i, leftMs);
       return;
     }
@@ -301,7 +308,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     const leftMs = this.#leftMs();
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
-    const givenMs = this.#givenMs(hosts, i, leftMs);
+    // The host of a forwarded attempt judges its backlog by the attempt's limit, but the call can wait for longer.
+    const givenMs = this.#wasOverloaded ? Math.ceil(leftMs) : this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
     this.remainingMs = Math.ceil(leftMs);
     this.#isForwarded = true;
@@ -342,13 +350,21 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
       // A retry would join the same queue with less time, and multiply the overload. Other replicas can serve a read.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
-    }
+    } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
     if (this.#last === undefined || !saysMore(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
     if (hasReason(error, "tooNew")) this.#tooNew = error;
     else this.#mayBeServed ||= isOfShard(error);
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
     return true;
+  }
+
+  #onOverloaded(error: OpError): void {
+    const { overloaded, env } = this.#hosts;
+    // An abandoned attempt may still be answered, and the first forwarded one did not have the call's whole time.
+    const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
+    this.#wasOverloaded = true;
+    if (!mayStillSucceed && overloaded.has(this.#shardId, this.#timeoutMs, env.now())) this.#overload = error;
   }
 
   #pause(): void {

@@ -15,9 +15,6 @@ import type { Attempt } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
 import { SilentHosts } from "./silent-hosts.js";
 
-/** After one rejection for overload, an attempt may take most of the default timeout. */
-const OVERLOAD_GROWTH = 4;
-
 /** A client's knowledge of the shards of objects. */
 export interface ObjectShards {
   /** The shard that has a key now, in the keyspace that `shardId` had. */
@@ -26,7 +23,7 @@ export interface ObjectShards {
 }
 
 export class ObjectAttempt implements Attempt<ObjectReply> {
-  limitMs = SILENCE_MS;
+  readonly limitMs = SILENCE_MS;
   readonly #shards: ObjectShards;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
@@ -73,9 +70,6 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
     if (error instanceof BacklogError) return;
     this.#silent ??= new SilentHosts();
     this.#silent.note(address, error);
-    // The host has judged its backlog by the limit of the attempt, but the call may have time to wait for longer. With
-    // the same limit, a retry would compete with every new call, and could lose until its timeout.
-    if (hasReason(error, "overloaded")) this.limitMs *= OVERLOAD_GROWTH;
     if (hasReason(error, "deploying")) this.#deploying = error;
   }
 

@@ -27,6 +27,7 @@ import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
 import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
 import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
+import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
 import { Retries } from "./retries.js";
 import type { ShardRegistry } from "./shard-registry.js";
@@ -314,6 +315,7 @@ export class ShardClient {
       forget: (shardId) => this.#addresses.delete(shardId),
       retries: new Retries(env),
       quickMethods: new QuickMethods(),
+      overloaded: new OverloadedShards(),
     };
   }
 

@@ -39,7 +39,7 @@ class Script implements SessionCalls {
 
   async propose(...[{ session, command }, , again]: Parameters<SessionCalls["propose"]>): Promise<ProposeAnswer> {
     for (;;) {
-      this.attempts.push(`${session.clientId}/${session.seriesId}/${session.respondedTo} ${command}`);
+      this.attempts.push(`${session.clientId}/${session.seriesId}/${session.respondedTo} ${Buffer.from(command)}`);
       const line = this.#lines.shift();
       if (line === undefined) throw new Error("the script is over");
       if (line === "ok") return { value: session.seriesId, data: new Uint8Array(0), index: 0 };

@@ -60,3 +60,13 @@ test("a host whose answer comes after the timeout was only slow", () => {
   assert.ok(silent.allows("c"));
   assert.equal(silent.explain(LATE), LATE);
 });
+
+test("a host that responds while it has the call counts only once it stops responding", () => {
+  const silent = new SilentHosts();
+  let isResponsive = true;
+  silent.note("a", new SilenceError({ isAnswered: false }, () => isResponsive));
+  silent.note("b", LATE);
+  assert.equal(silent.allows("c"), true);
+  isResponsive = false;
+  assert.equal(silent.allows("c"), false);
+});

@@ -1,7 +1,7 @@
 /**
  * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
  * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those, which may
- * come back, as after a power cut. A host that answers, even if late or with a timeout, is only slow and does not
+ * come back, as after a power cut. A host that answers the call late, or responds while it has the call, does not
  * count. A forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
  */
 import { isOpError, OpError } from "../../errors.js";
@@ -50,14 +50,21 @@ export class SilentHosts {
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
     // The last error often only says that a host is not the leader.
-    const what = `${[...this.#silent.keys()].join(" and ")} fell silent during this call, which may be the reason`;
+    const what = `${this.#unresponsive().join(" and ")} fell silent during this call, which may be the reason`;
     return new OpError("DL_ERR_UNREACHABLE", what, { outcome: "unknown" });
   }
 
   #areTooMany(): boolean {
     if (this.#silent.size < HOSTS_MAX) return false;
     this.#forgetAnswered();
-    return this.#silent.size >= HOSTS_MAX;
+    return this.#unresponsive().length >= HOSTS_MAX;
+  }
+
+  /** A responsive host stays in `#silent`, because it may still run the call, and hang then. */
+  #unresponsive(): string[] {
+    return [...this.#silent].flatMap(([address, error]) =>
+      error instanceof SilenceError && error.isHostResponsive ? [] : address,
+    );
   }
 
   #forgetAnswered(): void {

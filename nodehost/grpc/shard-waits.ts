@@ -1,0 +1,40 @@
+/**
+ * Tells clients how long the calls of a shard currently wait on this host. A client sees only its own calls, so it cannot
+ * tell a call that waits behind those of other clients from a call to a stuck replica. It must leave only the second:
+ * repeating the first on another host would run it twice, and add to the load that made it wait.
+ */
+import { GRACE_MS, SILENCE_MS } from "../../shared/client/port.js";
+import type { CallSlices } from "../../shared/scheduling/call-slices.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+
+/** The largest value of `ShardWait.wait_ms`. */
+const UNLIMITED_MS = 2 ** 32 - 1;
+
+export class ShardWaits {
+  readonly #slices: Pick<CallSlices, "hasWaiting"> | undefined;
+  /** The slowest recent answer of each shard. */
+  readonly #slowest = new Map<ShardId, { readonly latencyMs: number; readonly answeredMs: TimeMs }>();
+
+  constructor(slices?: Pick<CallSlices, "hasWaiting">) {
+    this.#slices = slices;
+  }
+
+  onAnswer(shardId: ShardId, latencyMs: number, nowMs: TimeMs): void {
+    if (latencyMs >= GRACE_MS && latencyMs >= this.#latencyOf(shardId, nowMs))
+      this.#slowest.set(shardId, { latencyMs, answeredMs: nowMs });
+  }
+
+  /** Omits the shards whose calls have no reason to wait. */
+  report(shardIds: readonly ShardId[], nowMs: TimeMs): { shardId: ShardId; waitMs: number }[] {
+    return [...new Set(shardIds)].flatMap((shardId) => {
+      // A shard that waits for the event loop may answer nothing for seconds, but its turn is certain to come.
+      const waitMs = this.#slices?.hasWaiting(shardId) === true ? UNLIMITED_MS : this.#latencyOf(shardId, nowMs);
+      return waitMs > 0 ? { shardId, waitMs: Math.ceil(waitMs) } : [];
+    });
+  }
+
+  #latencyOf(shardId: ShardId, nowMs: TimeMs): number {
+    const slowest = this.#slowest.get(shardId);
+    return slowest !== undefined && nowMs - slowest.answeredMs < SILENCE_MS ? slowest.latencyMs : 0;
+  }
+}

@@ -1,0 +1,25 @@
+/**
+ * Remembers the shards on which a call of this client has failed because their host was overloaded.
+ *
+ * A host rejects a call on an estimate, which can be wrong, so the client retries until the call's timeout. Once that
+ * has not helped, the overload is real, and retries would only delay the same error. The host's rejections are then final.
+ */
+import type { ShardId } from "../../types/ids.js";
+import { OverloadPeriod } from "../hosts/overload-period.js";
+
+/** One of many clients calls a shard only now and then, and must not forget the overload between two calls. */
+const REMEMBERED_TIMEOUTS = 2;
+
+export class OverloadedShards {
+  readonly #periods = new Map<ShardId, OverloadPeriod>();
+
+  has(shardId: ShardId, timeoutMs: number, nowMs: number): boolean {
+    return this.#periods.get(shardId)?.covers(timeoutMs, nowMs) === true;
+  }
+
+  onFailure(shardId: ShardId, timeoutMs: number, nowMs: number): void {
+    const period = this.#periods.get(shardId) ?? new OverloadPeriod(REMEMBERED_TIMEOUTS);
+    this.#periods.set(shardId, period);
+    period.noteRejection(timeoutMs, nowMs);
+  }
+}
