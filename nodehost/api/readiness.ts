@@ -10,7 +10,7 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { quorumSize } from "../../shared/types/membership.js";
-import type { Engine, Replica } from "../engine/index.js";
+import type { Engine, PeerState, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { Calls } from "./calls.js";
 
@@ -34,6 +34,8 @@ export interface ReadinessOptions {
   readonly calls: Pick<Calls, "read">;
   /** Why the replica of a shard could not be started. */
   readonly failures: ReadonlyMap<ShardId, string> | undefined;
+  /** False while nothing shows that this host's network works. Default: always true. */
+  readonly hasNetwork?: (() => boolean) | undefined;
 }
 
 /** A replica that has not caught up yet. */
@@ -174,7 +176,7 @@ export class Readiness {
   #leaderWaitMs(replica: Replica, isIsolated: boolean): number {
     const peers = votingPeers(replica);
     if (peers.length === 0) return 0;
-    const states = peers.map((peer) => this.#options.engine.reachability.stateOf(peer));
+    const states = peers.map((peer) => this.#stateOf(peer));
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
     // No leader can exist. In a cold start, the stopped peers may be started only after this host is ready. A replica
@@ -183,6 +185,14 @@ export class Readiness {
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
     return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : UNCERTAIN_WAIT_MS;
+  }
+
+  /** If the network works, a name that cannot be resolved belongs to a peer that has not started. */
+  #stateOf(peer: Target): PeerState {
+    const { engine, hasNetwork } = this.#options;
+    const state = engine.reachability.stateOf(peer);
+    if (state !== "unresolved") return state;
+    return hasNetwork?.() === false ? "silent" : "stopped";
   }
 
   #isOneWay(peer: Target): boolean {

@@ -22,6 +22,7 @@ export type { BrokenReplica, EngineStats, StoppedShard } from "./common/ports.js
 export { compactStopped } from "./compaction.js";
 export type { DrainResult } from "./drain.js";
 export { Engine } from "./engine.js";
+export type { PeerState } from "./reachability.js";
 export type { ReloadableConfig } from "./reload.js";
 export { Replica } from "./replica.js";
 export { notLeaderError } from "./requests/leader-transfer.js";

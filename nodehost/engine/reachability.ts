@@ -16,9 +16,11 @@ const RECENT_MS = 3_000;
  *   answers the identity query of a starting replica, so this lasts only if the peer cannot connect back.
  * - `inboundOnly`: the peer's messages arrive, but this host cannot connect to it.
  * - `stopped`: the network reports that the peer is not running.
+ * - `unresolved`: the lookup of the peer's name fails or hangs. Docker's resolver does so for a container that has not
+ *   started, but so does any resolver if this host is cut off from the network.
  * - `silent`: nothing is known. Either the peer's machine is off, or this host is partitioned from it.
  */
-export type PeerState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "silent";
+export type PeerState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";
 
 export interface ReachabilityPorts {
   readonly env: { readonly now: () => TimeMs };
@@ -30,7 +32,7 @@ export interface ReachabilityPorts {
 export class Reachability {
   readonly #ports: ReachabilityPorts;
   readonly #senders = new Set<HostId>();
-  readonly #stopped = new Set<Target>();
+  readonly #failures = new Map<Target, "stopped" | "unresolved">();
 
   constructor(ports: ReachabilityPorts) {
     this.#ports = ports;
@@ -41,8 +43,9 @@ export class Reachability {
   }
 
   onUnreachable(target: Target, error: OpError | undefined): void {
-    if (STOPPED_CODES.includes(systemCode(error?.cause) ?? "")) this.#stopped.add(target);
-    else this.#stopped.delete(target);
+    if (STOPPED_CODES.includes(systemCode(error?.cause) ?? "")) this.#failures.set(target, "stopped");
+    else if (isLookupError(error?.cause)) this.#failures.set(target, "unresolved");
+    else this.#failures.delete(target);
   }
 
   stateOf(target: Target): PeerState {
@@ -50,7 +53,7 @@ export class Reachability {
     const hostId = transport.hostAt(target);
     if (hostId !== undefined) return this.#senders.has(hostId) ? "connected" : "outboundOnly";
     if (env.now() - hosts.heardMs(target) < RECENT_MS) return "inboundOnly";
-    return this.#stopped.has(target) ? "stopped" : "silent";
+    return this.#failures.get(target) ?? "silent";
   }
 
   /** A sentence for operators. Empty if the peer is connected or stopped. */
@@ -59,6 +62,11 @@ export class Reachability {
     const peer = `peer ${this.#ports.addressOf(target) ?? target}`;
     if (state === "outboundOnly") return `${peer} has not connected back to this process: check DNS and firewalls`;
     if (state === "inboundOnly") return `${peer} is running, but cannot be reached from here: check DNS and firewalls`;
+    if (state === "unresolved") return `the name of ${peer} cannot be resolved: check DNS and the network`;
     return state === "silent" ? `${peer} does not answer: check its machine, the network and the certificates` : "";
   }
+}
+
+function isLookupError(error: unknown): boolean {
+  return error instanceof Error && "syscall" in error && error.syscall === "getaddrinfo";
 }

@@ -121,9 +121,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
-  watchReadiness(): Readiness {
+  watchReadiness(hasNetwork?: () => boolean): Readiness {
     const { engine, logDb, env } = this.parts;
-    return new Readiness({ engine, logDb, env, calls: this.calls, failures: this.#services?.startFailures });
+    const failures = this.#services?.startFailures;
+    return new Readiness({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
   }
 
   /**

@@ -44,6 +44,8 @@ export interface ConnectionOwner {
 }
 
 export interface ConnectionOptions {
+  /** True if the socket connects to a name, and not to an IP address. */
+  readonly needsLookup?: boolean;
   readonly core: TransportCore;
   readonly socket: Socket;
   readonly owner: ConnectionOwner;
@@ -77,7 +79,12 @@ export class Connection implements FrameSink, Closable {
     this.#state = this.#dialing ? "connecting" : "hello";
     this.#reader = new FrameReader(core.env.crc32, this, HANDSHAKE_BYTES_MAX);
     core.track(this);
-    const late = () => this.fail(new OpError("DL_ERR_UNREACHABLE", "no handshake in time"));
+    let isResolving = options.needsLookup === true;
+    socket.once("lookup", () => {
+      isResolving = false;
+    });
+    const late = () =>
+      this.fail(isResolving ? lookupTimeout() : new OpError("DL_ERR_UNREACHABLE", "no handshake in time"));
     this.#deadline = core.env.timers.after(core.limits.connectTimeoutMs, late);
     socket.on(socket instanceof TLSSocket ? "secureConnect" : "connect", () => this.#connected());
     socket.on("data", (chunk: Buffer) => this.#data(chunk));
@@ -274,4 +281,10 @@ export class Connection implements FrameSink, Closable {
     if (this.#counted) this.#core.counters.connections -= 1;
     this.#counted = false;
   }
+}
+
+/** A resolver whose upstream server is unreachable fails only after the connect timeout. This is the error that it would give. */
+function lookupTimeout(): OpError {
+  const cause = Object.assign(new Error("getaddrinfo timed out"), { code: "EAI_AGAIN", syscall: "getaddrinfo" });
+  return new OpError("DL_ERR_UNREACHABLE", "the name was not resolved in time", { cause });
 }

@@ -8,6 +8,7 @@
  * - Bytes that the receiver does not acknowledge in time break the connection. Otherwise a path that silently drops
  * packets would keep it open for many minutes.
  */
+import { isIP } from "node:net";
 import { TLSSocket } from "node:tls";
 import { OpError } from "../../shared/errors.js";
 import type { WireMessage } from "../../shared/raft/message.js";
@@ -29,7 +30,7 @@ export function dial(core: TransportCore, address: string, lane: Lane, owner: Co
   if (port === 0) throw new OpError("DL_ERR_INVALID_ADDRESS", `${address} has no port`);
   const socket = connectTo({ host, port }, core.tls);
   if (socket instanceof TLSSocket) socket.once("secureConnect", () => core.tlsPeers?.add(socket));
-  return new Connection({ core, socket, owner, lane });
+  return new Connection({ core, socket, owner, lane, needsLookup: isIP(host) === 0 });
 }
 
 export class Peer implements ConnectionOwner {

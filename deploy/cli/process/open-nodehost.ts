@@ -85,7 +85,7 @@ export async function openNodeHost({
     },
     onOpen: (opened) => {
       late.host = opened;
-      const readiness = opened.watchReadiness();
+      const readiness = opened.watchReadiness(() => bus.status().connected);
       late.readiness = readiness;
       void readiness.whenReady.then(onCaughtUp);
       if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env, onErrorOf(apps)));
