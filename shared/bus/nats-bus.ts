@@ -184,6 +184,7 @@ class Connector {
       timeoutMs: greetingMs ?? timeoutMs,
       signal: this.#abort.signal,
       greeting: this.#options.tls?.handshakeFirst !== true,
+      tls: this.#options.tls,
     });
     // Imported only when a server answers, so that hosts and commands that need no bus start faster.
     const nats = await import("nats");

@@ -81,6 +81,15 @@ test("a server may expect TLS from the first byte", async () => {
   assert.match(refusal, /does not match certificate's altnames/);
 });
 
+test("connecting leaves no unfinished TLS handshake for the server to log", async (t) => {
+  for (const handshakeFirst of [false, true]) {
+    const server = await startTlsServer(ca.issue("nats", { names: "IP:127.0.0.1" }), handshakeFirst);
+    t.after(() => server.close());
+    assert.equal(await connected(`nats://127.0.0.1:${server.port}`, { caFile, handshakeFirst }), "connected");
+    assert.equal(server.countUnfinished(), 0);
+  }
+});
+
 test("a server that requires TLS gets it without settings, verified with the system's CAs", async () => {
   const [refusal, names] = await attempt({ host: "localhost", certified: "DNS:localhost" });
   assert.match(refusal, /unable to verify the first certificate/);

@@ -6,9 +6,12 @@
  *   and keep the process alive. This check always destroys its socket.
  * - It resolves names with DNS servers only, without a time limit, and ignores /etc/hosts. This check uses the system's
  *   resolver.
+ *
+ * NATS logs an error if a client hangs up before a TLS handshake that the server expects, so the check completes it.
  */
-import { connect, isIP } from "node:net";
-import { checkServerIdentity, type PeerCertificate } from "node:tls";
+import { readFileSync } from "node:fs";
+import { connect, isIP, type Socket } from "node:net";
+import { checkServerIdentity, connect as connectTls, type PeerCertificate } from "node:tls";
 import type { Timers } from "../env/env.js";
 import { OpError } from "../errors.js";
 import { isLoopback } from "../input/host-port.js";
@@ -91,6 +94,8 @@ export interface ProbeOptions {
   readonly signal: AbortSignal;
   /** False if TLS starts before the greeting. Then a successful connect is sufficient. */
   readonly greeting: boolean;
+  /** The client's certificate, for servers that ask for one. */
+  readonly tls?: { readonly certFile?: string; readonly keyFile?: string } | undefined;
 }
 
 export interface ProbeResult {
@@ -104,7 +109,14 @@ export interface ProbeResult {
 export function probeServer(server: ServerAddress, options: ProbeOptions): Promise<ProbeResult> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: server.host, port: server.port });
-    const answered = (offersTls: boolean): void => done({ address: socket.remoteAddress ?? server.host, offersTls });
+    let answer: ProbeResult | undefined;
+    const answered = (offersTls: boolean, expectsTls: boolean): void => {
+      const result = { address: socket.remoteAddress ?? server.host, offersTls };
+      answer = result;
+      socket.removeAllListeners("data");
+      if (expectsTls) shakeHandsAndClose(socket, server, options, () => done(result));
+      else done(result);
+    };
     const done = (result: ProbeResult | OpError): void => {
       timer.cancel();
       options.signal.removeEventListener("abort", onAbort);
@@ -115,24 +127,43 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
       if (result instanceof OpError) reject(result);
       else resolve(result);
     };
-    const unreachable = (why: string): void => done(new OpError("DL_ERR_UNREACHABLE", `${serverText(server)}: ${why}`));
+    const unreachable = (why: string): void =>
+      done(answer ?? new OpError("DL_ERR_UNREACHABLE", `${serverText(server)}: ${why}`));
     const onAbort = (): void => done(new OpError("DL_ERR_CANCELED", `connecting to ${serverText(server)}`));
     const timer = options.timers.after(options.timeoutMs, () => unreachable(`no answer in ${options.timeoutMs} ms`));
     let greeting = "";
     socket.on("error", (error) => unreachable(error.message));
     socket.on("close", () => unreachable("closed the connection"));
     socket.on("connect", () => {
-      if (!options.greeting) answered(true);
+      if (!options.greeting) answered(true, true);
     });
     socket.on("data", (chunk) => {
       greeting += chunk.toString("latin1");
       const isGreeting = GREETING.startsWith(greeting.slice(0, GREETING.length));
       if (!isGreeting || greeting.length > GREETING_BYTES_MAX) unreachable("is not a NATS server");
-      else if (greeting.includes("\n")) answered(/"tls_(required|available)":\s*true/.test(greeting));
+      else if (greeting.includes("\n"))
+        answered(/"tls_(required|available)":\s*true/.test(greeting), /"tls_required":\s*true/.test(greeting));
     });
     if (options.signal.aborted) onAbort();
     else options.signal.addEventListener("abort", onAbort, { once: true });
   });
+}
+
+/**
+ * Sends no data, so it need not verify the server. It ignores failures, because the real connection will report them.
+ * Destroying `socket` also ends the TLS connection.
+ */
+function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: ProbeOptions, done: () => void): void {
+  const read = (file: string | undefined): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));
+  try {
+    const own = { cert: read(tls?.certFile), key: read(tls?.keyFile) };
+    const secure = connectTls({ socket, ...identityOf(server), ...own, rejectUnauthorized: false });
+    // Closing with unread input would reset the connection, perhaps before the server has finished its handshake.
+    secure.on("secureConnect", () => secure.end()).resume();
+    secure.on("error", done).on("close", done);
+  } catch {
+    done();
+  }
 }
 
 function decode(part: string, text: string): string {

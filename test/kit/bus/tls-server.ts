@@ -6,8 +6,10 @@ import type { CertificateFiles } from "../../../shared/tls/index.js";
 
 export interface TlsServer {
   readonly port: number;
-  /** Server names that clients have sent. */
+  /** The distinct server names that clients have sent. */
   readonly names: readonly string[];
+  /** The connections that have not completed a handshake. NATS logs an error for each. */
+  countUnfinished(): number;
   close(): Promise<void>;
 }
 
@@ -27,6 +29,7 @@ export async function startTlsServer(
 ): Promise<TlsServer> {
   const secureContext = createSecureContext({ cert: readFileSync(certFile), key: readFileSync(keyFile) });
   const names: string[] = [];
+  let unfinished = 0;
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
@@ -34,13 +37,18 @@ export async function startTlsServer(
     socket.on("close", () => sockets.delete(socket));
     if (!handshakeFirst) socket.write(GREETING);
     const SNICallback = (name: string, done: (error: null) => void): void => {
-      names.push(name);
+      if (!names.includes(name)) names.push(name);
       done(null);
     };
     const secure = new TLSSocket(socket, { isServer: true, secureContext, SNICallback });
+    unfinished += 1;
+    secure.once("secure", () => {
+      unfinished -= 1;
+    });
     if (handshakeFirst) secure.write(GREETING);
     // A client that refuses the certificate closes the connection.
     secure.on("error", () => {});
+    secure.on("end", () => secure.end());
     secure.on("data", (chunk) => {
       if (chunk.includes("PING")) secure.write("PONG\r\n");
     });
@@ -52,5 +60,5 @@ export async function startTlsServer(
     for (const socket of sockets) socket.destroy();
     await closed;
   };
-  return { port, names, close };
+  return { port, names, countUnfinished: () => unfinished, close };
 }
