@@ -86,9 +86,33 @@ test("variables set by Kubernetes and the CLI are not taken for settings", () =>
     DRUMLINE_SERVICE_PORT_API: "7501",
     DRUMLINE_MASTER_PORT: "tcp://10.0.0.1:7401",
     DRUMLINE_PORT_7500_TCP_ADDR: "10.0.0.1",
+    DRUMLINE_OBJECTS_PORT: "tcp://10.0.0.1:443",
     PATH: "/bin",
   };
-  assert.equal(loadConfig("nodehost", sources({ env })).values.rttMs, 50);
+  const { values } = loadConfig("nodehost", sources({ env, yaml: "objectsPort: 8080\n" }));
+  assert.deepEqual([values.rttMs, values.objectsPort], [50, 8080]);
+  assert.match(refusal({ env: { DRUMLINE_OBJECTS_PORT: "http://host:8080" } }), /objectsPort is/);
+});
+
+test("a character or fence that was pasted into the file is named as the cause", () => {
+  const yaml = "rttMs: 20 # ms\nmasters:\n  - a:7400\nlabels:\n  zone: a\n";
+  const spaces = [...yaml.matchAll(/ (?!ms)/g)].map(({ index }) => index);
+  const characters = { "\u00A0": "no-break space .U.00A0", "\u3000": "U.3000", "\u200B": "invisible character U.200B" };
+  for (const [character, name] of Object.entries(characters)) {
+    for (const at of spaces) {
+      const line = yaml.slice(0, at).split("\n").length;
+      const pasted = yaml.slice(0, at) + character + yaml.slice(at + 1);
+      assert.match(refusal({ yaml: pasted }), new RegExp(`x.yaml, line ${line}, column \\d+: [^;]*${name}`), pasted);
+    }
+  }
+  assert.match(refusal({ yaml: `\`\`\`yaml\n${yaml}\`\`\`\n` }), /line 1, column 1: .*Markdown code fence/);
+  assert.match(refusal({ yaml: `${yaml}~~~\n` }), /line 6, column 1: .*Markdown code fence/);
+  assert.match(refusal({ yaml: yaml.replace("- ", "– ") }), /line 3, column 3: .*U\+2013/);
+  assert.doesNotMatch(refusal({ yaml: 'rttMs: x # a\u00A0b\nregion: "a\u00A0b"\n' }), /no-break/);
+  assert.equal(
+    loadConfig("nodehost", sources({ yaml: "data: a\u00A0b\n", flags: { data: undefined } })).values.data,
+    "a\u00A0b",
+  );
 });
 
 test("a file may have settings of the other kind of process", () => {

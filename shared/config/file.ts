@@ -6,6 +6,7 @@
  */
 import type * as Yaml from "yaml";
 import { OpError } from "../errors.js";
+import { findPasteMistake } from "./pasted-text.js";
 
 export interface ConfigFile {
   readonly path: string;
@@ -42,7 +43,8 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
   const lineCounter = new yaml.LineCounter();
   const refuse = (offset: number, what: string): never => {
     const { line, col } = lineCounter.linePos(offset);
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${file.path}, line ${line}, column ${col}: ${what}`);
+    const cause = findPasteMistake(file.text) ?? `line ${line}, column ${col}: ${what}`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${file.path}, ${cause}`);
   };
   const options = { schema: "failsafe", merge: true, lineCounter, prettyErrors: false, logLevel: "error" } as const;
   const document = yaml.parseDocument(file.text, options);

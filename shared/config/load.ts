@@ -8,6 +8,7 @@ import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
 import { nearest } from "../input/nearest.js";
 import { type ConfigFile, readEntries } from "./file.js";
+import { findPasteMistake } from "./pasted-text.js";
 import { type Configs, NEVER_EMPTY, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
 import { shownValue } from "./secrets.js";
 import { controlTimingProblems, deriveControlTiming } from "./timing.js";
@@ -69,7 +70,11 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   if (sources.file === undefined && missing.includes("deploymentId")) {
     problems.push("there is no drumline.yaml here: `drumline init` makes one, --config names another file");
   }
-  if (parsed.data === undefined || problems.length > 0) throw new ConfigError(problems, missing);
+  if (parsed.data === undefined || problems.length > 0) {
+    const mistake = sources.file && findPasteMistake(sources.file.text);
+    if (mistake !== undefined) problems.unshift(`${sources.file?.path}, ${mistake}`);
+    throw new ConfigError(problems, missing);
+  }
   const warnings = [...warningsOf(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
@@ -127,6 +132,8 @@ function envLayer(env: Readonly<Record<string, string | undefined>>, problems: s
   const known = new Map(allSettings().map(({ env: name, key }) => [name, key]));
   for (const [name, value] of Object.entries(env)) {
     if (!name.startsWith("DRUMLINE_") || value === undefined) continue;
+    // The Service `drumline-objects` sets a variable that has the name of a setting.
+    if (name.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(value)) continue;
     const key = known.get(name);
     // Removes the line end of a value that was read from a file.
     if (key !== undefined) layer.set(key, { value: value.replace(/[\r\n]+$/, ""), origin: name });
