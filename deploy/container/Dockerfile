@@ -1,7 +1,8 @@
 FROM node:24-slim AS build
 WORKDIR /src
 COPY . .
-RUN npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test
+RUN npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test \
+  && find dist deploy \( -name '*.test.*' -o -name '*.tsbuildinfo' \) -delete
 
 FROM node:24-slim AS runtime
 ENV NODE_ENV=production PATH=/opt/drumline/node_modules/.bin:$PATH

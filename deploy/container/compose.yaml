@@ -57,7 +57,7 @@ services:
     volumes: ["config:/config", "./tls/drumline:/tls:ro"]
 
   nats:
-    image: nats:2.10-alpine
+    image: nats:2.15-alpine
     restart: unless-stopped
     command: ["-c", "/etc/nats/server.conf"]
     environment:

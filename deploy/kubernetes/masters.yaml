@@ -95,9 +95,10 @@ spec:
             - { name: DRUMLINE_CONTROL_SIGNATURES, value: require }
             - { name: DRUMLINE_DATA, value: /data/master }
             - { name: DRUMLINE_HOST, value: $(POD_NAME).drumline-master }
-            - { name: DRUMLINE_LISTEN_HOST, value: 0.0.0.0 }
+            # All addresses of the pod, whether it has IPv4, IPv6 or both.
+            - { name: DRUMLINE_LISTEN_HOST, value: "::" }
             - { name: DRUMLINE_PORTS, value: "7400" }
-            - { name: DRUMLINE_HTTP_ADDRESS, value: "0.0.0.0:7402" }
+            - { name: DRUMLINE_HTTP_ADDRESS, value: "[::]:7402" }
           ports:
             - { name: raft, containerPort: 7400 }
             - { name: api, containerPort: 7401 }

@@ -3,13 +3,16 @@ kind: Service
 metadata:
   name: drumline-nats
   labels: { app.kubernetes.io/name: drumline-nats }
+  # Tells Linkerd what appProtocol below tells other service meshes.
+  annotations: { config.linkerd.io/opaque-ports: "4222,6222" }
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: drumline-nats }
+  # NATS speaks first. Without appProtocol, a service mesh waits for the client's first bytes to detect the protocol.
   ports:
-    - { name: client, port: 4222 }
-    - { name: cluster, port: 6222 }
+    - { name: client, port: 4222, appProtocol: tcp }
+    - { name: cluster, port: 6222, appProtocol: tcp }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -33,6 +36,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: drumline-nats }
+      annotations: { config.linkerd.io/opaque-ports: "4222,6222" }
     spec:
       enableServiceLinks: false
       affinity:
@@ -43,7 +47,7 @@ spec:
                 matchLabels: { app.kubernetes.io/name: drumline-nats }
       containers:
         - name: nats
-          image: nats:2.10-alpine
+          image: nats:2.15-alpine
           args: ["-c", "/etc/nats/cluster.conf"]
           # NATS reads values as configuration: without the inner quotes some passwords are broken numbers.
           env:

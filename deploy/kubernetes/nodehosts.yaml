@@ -112,11 +112,13 @@ spec:
             - { name: DRUMLINE_CONTROL_SIGNATURES, value: require }
             - { name: DRUMLINE_DATA, value: /data/nodehost }
             - { name: DRUMLINE_HOST, value: $(POD_NAME).drumline-nodehost }
-            - { name: DRUMLINE_LISTEN_HOST, value: 0.0.0.0 }
+            # All addresses of the pod, whether it has IPv4, IPv6 or both.
+            - { name: DRUMLINE_LISTEN_HOST, value: "::" }
             - { name: DRUMLINE_PORTS, value: "7500" }
             - { name: DRUMLINE_OBJECTS_PORT, value: "8080" }
-            # A host uses one core. DRUMLINE_INSTANCES runs more: raise the requests for processor and memory with it.
-            - { name: DRUMLINE_HTTP_ADDRESS, value: "0.0.0.0:7502" }
+            - { name: DRUMLINE_HTTP_ADDRESS, value: "[::]:7502" }
+            # A host uses one core. To run more hosts, set DRUMLINE_INSTANCES to a number, and multiply the resources below
+            # by it. Avoid "auto" without a CPU limit, because it then counts the cores of the whole node.
           ports:
             - { name: raft, containerPort: 7500 }
             - { name: api, containerPort: 7501 }

@@ -118,6 +118,26 @@ test("systemd: no unit leaves a core dump, which would hold keys", () => {
   for (const unit of units) assert.match(unit, /^LimitCORE=0$/m);
 });
 
+test("systemd: a child that is killed for lack of memory does not stop the rest of its service", () => {
+  const units = filesIn("deploy/systemd").filter((path) => read(path).includes("drumline.cjs"));
+  assert.equal(units.length, 3);
+  for (const path of units) assert.match(read(path), /^OOMPolicy=continue$/m, path);
+});
+
+test("docker: NATS has the same version everywhere, and no document signals a container", () => {
+  const imageIn = (path: string): string => /image: (nats:\S+)/.exec(read(path))?.[1] ?? assert.fail(path);
+  assert.equal(imageIn("deploy/container/compose.yaml"), imageIn("deploy/kubernetes/nats.yaml"));
+  // Docker treats a container that got a signal as stopped by hand, and does not start it at the next boot.
+  for (const path of ["deploy/README.md", "deploy/RUNBOOK.md"]) assert.doesNotMatch(read(path), /kill (--signal|-s)/);
+});
+
+test("kubernetes: the ports of NATS are declared as plain TCP, because the server speaks first", () => {
+  const { metadata, spec } = parseAllDocuments(read("deploy/kubernetes/nats.yaml"))[0]?.toJS() ?? assert.fail();
+  const ports: { port: number; appProtocol?: string }[] = spec.ports;
+  for (const { appProtocol } of ports) assert.equal(appProtocol, "tcp");
+  assert.equal(metadata.annotations["config.linkerd.io/opaque-ports"], ports.map(({ port }) => port).join());
+});
+
 test("docker: a process in a container leaves no core dump, and gets its arguments", async () => {
   const [, text = ""] = /^ENTRYPOINT (.*)$/m.exec(read("deploy/container/Dockerfile")) ?? [];
   const [command = "", ...args]: string[] = parse(text);
@@ -244,6 +264,8 @@ function checkProcess(path: string, container: Container): void {
   });
   assert.ok(!filled.some(([, value]) => value.includes("missing")), path);
   valid(kind, path, Object.fromEntries(filled));
+  const bound = `${named.get("DRUMLINE_LISTEN_HOST")} ${named.get("DRUMLINE_HTTP_ADDRESS")}`;
+  assert.match(bound, /^:: \[::\]:\d+$/, `${path}: a pod may have only an IPv6 address`);
 }
 
 test("the health check of a container uses /readyz of its process", async (t) => {

@@ -10,6 +10,7 @@ import { publicServer } from "../../../shared/bus/server-address.js";
 import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
+import { withIpv4Fallback } from "./ipv6.js";
 
 /** Resolves to the address that a name has on this machine; undefined if it has none at the moment. */
 export type Resolve = (name: string) => Promise<string | undefined>;
@@ -43,19 +44,19 @@ export async function withReachablePorts<Values extends MasterConfig | NodeHostC
 ): Promise<Values> {
   const { host, tlsCert } = values;
   const address = await hiddenLoopback(values, resolve);
-  if (address === undefined) return values;
+  if (address === undefined) return await withIpv4Fallback(values);
   const addresses = await Promise.all(peersOf(values).map(resolve));
   // A name without an address is taken for another machine: the name service may come late at boot.
   const remote = addresses.filter((one) => one === undefined || !isLoopback(one));
   if (remote.length === 0 || tlsCert === undefined) {
     logger[remote.length === 0 ? "warn" : "error"]({}, loopbackText(host, address));
-    return values;
+    return await withIpv4Fallback(values);
   }
   const listenHost = remote.some((one) => one?.includes(":")) ? "::" : "0.0.0.0";
   const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts)`;
   const effect = "the ports that demand a certificate are bound to all interfaces";
   logger.warn({ listenHost }, `${cause}, so ${effect}; for health and metrics too, give --listen-host`);
-  return { ...values, listenHost, httpAddress: addressesOf(values).httpAddress };
+  return await withIpv4Fallback({ ...values, listenHost, httpAddress: addressesOf(values).httpAddress });
 }
 
 /** The machines of the masters and of the NATS servers. */
