@@ -3,7 +3,9 @@ import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";
 import { LOADED_LIST, POLL_MS } from "./dev/source-files.js";
+import { roleOf, startUp } from "./process/start-up.js";
 
+startUp(roleOf(process.argv.slice(2)));
 if (process.argv[2] === "nodehost") {
   const list = join(dirname(process.argv[process.argv.indexOf("--config") + 1] ?? ""), LOADED_LIST);
   const takeFiles = trackLoadedFiles();

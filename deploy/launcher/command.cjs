@@ -10,17 +10,17 @@ const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 const cacheDirectory = require("./cache-directory.cjs");
-const { collectBuffersYoung, limitGarbageWithDataOnDisk } = require("./gc-flags.cjs");
-const { isServer, limitYoungGeneration } = require("./young-generation.cjs");
+const { roleOf, startUp } = require("./start-up.cjs");
+const { limitYoungGeneration } = require("./young-generation.cjs");
 
-limitYoungGeneration();
-if (isServer()) collectBuffersYoung();
-limitGarbageWithDataOnDisk();
+const role = roleOf(process.argv.slice(2));
+if (role !== "command") limitYoungGeneration();
+startUp(role);
 
 // With the default of four threads a log write could wait behind four slow file operations.
 process.env.UV_THREADPOOL_SIZE ??= "16";
 
-// From Node 22 on, cached compiled code makes later starts a third faster.
+// From Node 22 on, cached compiled code makes later starts a third faster. The cache depends on V8's flags, so they come first.
 const cache = process.env.NODE_COMPILE_CACHE ?? cacheDirectory(tmpdir());
 if (cache !== undefined) enableCompileCache?.(cache);
 

@@ -5,26 +5,19 @@
  */
 "use strict";
 
-const { totalmem } = require("node:os");
+const { isSmallMachine } = require("./start-up.cjs");
 
 /** The limit of Node 20 and 22. Half of it saves little more, and may cost speed. */
 const FLAG = "--max-semi-space-size=16";
-/** With no more memory than this, V8 chooses no larger size by itself. */
-const SMALL_MACHINE_BYTES = 2 ** 30;
-const SERVERS = ["nodehost", "master", "broker", "serve", "dev", "demo"];
 /** The user has chosen a size, or has a debugger that a new Node would lose. */
 const OWN_FLAGS = /semi[-_]space|--max[-_]heap[-_]size|--inspect/;
 const DESCRIPTOR_PATH = /\/dev\/fd\/|\/proc\/self\/fd\//;
 
-function isServer() {
-  return process.argv.slice(1).some((arg) => SERVERS.includes(arg));
-}
-
 /** The variables that a server needs in addition to those of this process. Undefined if it needs none. */
 function serverVariables() {
   const { NODE_OPTIONS: options = "" } = process.env;
-  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
-  if (Number.parseInt(process.versions.node, 10) < 23 || memoryBytes <= SMALL_MACHINE_BYTES) return undefined;
+  // On a small machine, V8 chooses no larger size by itself.
+  if (Number.parseInt(process.versions.node, 10) < 23 || isSmallMachine()) return undefined;
   return OWN_FLAGS.test(`${options} ${process.execArgv}`) ? undefined : { NODE_OPTIONS: `${options} ${FLAG}`.trim() };
 }
 
@@ -32,7 +25,7 @@ function serverVariables() {
 function limitYoungGeneration() {
   const { env, execArgv, execPath } = process;
   const args = process.argv.slice(1);
-  const variables = isServer() ? serverVariables() : undefined;
+  const variables = serverVariables();
   // Only the three standard descriptors stay open in the new Node: neither an IPC channel nor `--config <(…)`.
   if (variables === undefined || process.channel || DESCRIPTOR_PATH.test(`${args} ${Object.values(env)}`)) return;
   try {
@@ -42,4 +35,4 @@ function limitYoungGeneration() {
   }
 }
 
-module.exports = { isServer, limitYoungGeneration, serverVariables };
+module.exports = { limitYoungGeneration, serverVariables };

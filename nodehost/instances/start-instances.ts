@@ -67,7 +67,7 @@ export function startInstances(options: InstancesOptions): Instances {
     count,
     data: module.href,
     env,
-    startChild: (instance, listener) => startChild(PROGRAM, instance, listener),
+    startChild: (instance, listener) => startChild(PROGRAM, instance, listener, count),
   });
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
   const release = (): void => clearInterval(keepAlive);

@@ -20,7 +20,7 @@ import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
 
 /**
- * deploy/launcher/gc-flags.cjs subscribes to this channel. A library must not change the flags of its process, so only
+ * deploy/launcher/start-up.cjs subscribes to this channel. A library must not change the flags of its process, so only
  * the `drumline` command does.
  */
 const OPENED = channel("drumline:disk-store-opened");

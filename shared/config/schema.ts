@@ -72,7 +72,9 @@ const common = {
   httpAddress: listenAddress.describe(
     "host:port for health checks, metrics and a master's dashboard, instead of host and ports",
   ),
-  listenHost: hostName.optional().describe("address to bind all ports to, if it differs from host"),
+  listenHost: hostName
+    .optional()
+    .describe("address to bind all ports to, if it differs from host; :: = all IPv4 and IPv6 addresses"),
   tlsDir: text("expected a directory")
     .optional()
     .describe(
@@ -159,7 +161,9 @@ const nodehost = {
     .describe("identity of this host; generated at the first start"),
   instances: countOrAuto(INSTANCES_MAX)
     .default(1)
-    .describe("number of host processes to run; auto = one per core, minus one with three or more cores"),
+    .describe(
+      "number of host processes to run; auto = one per core, minus one with three or more cores, and at most one per 512 MiB",
+    ),
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
   objectsPort: integer(0, 65_535)
     .optional()

@@ -23,14 +23,14 @@ test("flags of the young generation do not change the limit", () => {
   assert.ok(limit() <= exact && limit() >= 0.89 * exact, `${limit()} of ${exact}`);
 });
 
-test("hosts whose heaps add up to more than the memory get a warning with a size that fits", () => {
+test("hosts whose heaps leave too little memory for the rest of their processes get a warning with a size that fits", () => {
   const process = { limitBytes: () => 8_192 * MIB, residentBytes: () => 0 };
   const texts: string[] = [];
   const logger = { warn: (_: object, text: string) => void texts.push(text) };
   for (const count of [1, 2, 3]) warnOfHeaps(count, logger, { ...realHeap, limitBytes: () => 4_096 * MIB, process });
   assert.deepEqual(
     texts.map((text) => text.split("=").at(-1)),
-    ["2048"],
+    ["3072", "2048"],
   );
 });
 

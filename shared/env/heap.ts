@@ -37,8 +37,9 @@ function oldSpacesBytes(field: "space_used_size" | "space_size"): number {
 
 const usedBytes = (): number => oldSpacesBytes("space_used_size");
 
-/** Without a limit, Node gives 0, undefined or a huge number, depending on its version. */
-function memoryLimitBytes(): number {
+/** The memory of this container, or else of the machine. */
+export function memoryLimitBytes(): number {
+  // Without a limit, Node returns 0, undefined or a huge number, depending on its version.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 }
 
@@ -52,10 +53,14 @@ function anonymousBytes(): number | undefined {
   }
 }
 
-/** The memory that the page cache can use, on this machine and within the limit of this container. */
+/** A supervisor tells its instances in this variable how many they are. It is not a setting, so it lacks their prefix. */
+export const INSTANCE_COUNT_VARIABLE = "_DRUMLINE_INSTANCE_COUNT";
+
+/** This host's equal share of the memory that the page cache can use, on this machine and within the container's limit. */
 export function availableMemoryBytes(): number {
+  const count = Number(process.env[INSTANCE_COUNT_VARIABLE]) || 1;
   // On Linux, `freemem` includes the page cache that can be reclaimed.
-  return Math.min(freemem(), memoryLimitBytes() - (anonymousBytes() ?? 0));
+  return Math.min(freemem() / count, memoryLimitBytes() / count - (anonymousBytes() ?? 0));
 }
 
 /** Reading the limit takes several system calls, so it is done once. */
@@ -111,16 +116,16 @@ export const realHeap: Heap = {
 };
 
 /**
- * V8 gives each process the heap of a lone one. If several fill the memory first, the kernel ends one of them before any
- * refuses a write. `count` processes inherit the flags of this one.
+ * V8 sizes each heap as if its process had the machine to itself. If several hosts fill the memory first, the kernel kills
+ * one of them before any rejects a write. `count` processes inherit the flags of this one.
  */
 export function warnOfHeaps(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;
   const memoryMib = (heap.process?.limitBytes() ?? Number.POSITIVE_INFINITY) / MIB;
-  if (count < 2 || count * heapMib <= memoryMib) return;
+  if (count < 2 || count * heapMib <= HEAPS_SHARE * memoryMib) return;
   const fitting = Math.floor((HEAPS_SHARE * memoryMib) / count);
   logger.warn(
     { hosts: count, heapMib: Math.round(heapMib), memoryMib: Math.round(memoryMib) },
-    `the heaps of the hosts add up to more than the memory: set NODE_OPTIONS=--max-old-space-size=${fitting}`,
+    `the heaps of the hosts add up to more than the memory can hold: set NODE_OPTIONS=--max-old-space-size=${fitting}`,
   );
 }

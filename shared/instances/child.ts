@@ -1,6 +1,7 @@
 /** The process of one instance, as its parent sees it. */
 import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
 import { parseFromInstance, type ToInstance } from "./messages.js";
 
 export interface ChildExit {
@@ -30,12 +31,12 @@ export interface Child {
 export type StartChild = (instance: number, listener: ChildListener) => Child;
 
 /**
- * Starts `program` in a process of its own, which writes to the output of this one. The number of the instance is an
- * argument only so that `ps` shows it.
+ * Starts `program` as one of `count` child processes, which write to this process's output. The instance number is a
+ * command-line argument only so that `ps` shows it.
  */
-export function startChild(program: URL, instance: number, listener: ChildListener): Child {
+export function startChild(program: URL, instance: number, listener: ChildListener, count = 1): Child {
   const child = fork(fileURLToPath(program), [`instance ${instance}`], {
-    env: environment(),
+    env: environment(count),
     stdio: ["ignore", "inherit", "inherit", "ipc"],
   });
   child.on("message", (message) => {
@@ -64,6 +65,6 @@ export function startChild(program: URL, instance: number, listener: ChildListen
 }
 
 /** The size of the thread pool must be set before Node starts; see deploy/launcher/command.cjs. */
-function environment(): NodeJS.ProcessEnv {
-  return { UV_THREADPOOL_SIZE: "16", ...process.env };
+function environment(count: number): NodeJS.ProcessEnv {
+  return { UV_THREADPOOL_SIZE: "16", ...process.env, [INSTANCE_COUNT_VARIABLE]: String(count) };
 }

@@ -7,6 +7,7 @@ export {
   instanceLabels,
   instancePort,
   instancesForCores,
+  instancesForMachine,
   lastInstance,
   refuseFewer,
 } from "./place.js";

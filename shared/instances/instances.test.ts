@@ -7,7 +7,14 @@ import { tempDir } from "../../test/kit/temp.js";
 import { silentLogger, type Timers } from "../env/env.js";
 import { isOpError, OpError } from "../errors.js";
 import type { ChildListener } from "./child.js";
-import { instanceDirectory, instancePort, instancesForCores, lastInstance, refuseFewer } from "./place.js";
+import {
+  instanceDirectory,
+  instancePort,
+  instancesForCores,
+  instancesForMachine,
+  lastInstance,
+  refuseFewer,
+} from "./place.js";
 import { Supervisor } from "./supervisor.js";
 
 /** Virtual time, and processes that do what the test says. */
@@ -164,6 +171,11 @@ test("the first instance keeps directory and ports, the others are found below a
   );
   assert.equal(instancePort(0, 3), 0, "any free port");
   assert.deepEqual([1, 2, 3, 4, 16].map(instancesForCores), [1, 2, 2, 3, 15]);
+});
+
+test("auto starts no more instances than the memory can hold", () => {
+  const counts = [0.2, 1, 4, 256].map((gib) => instancesForMachine(64, gib * 2 ** 30));
+  assert.deepEqual(counts, [1, 2, 8, 63]);
 });
 
 test("fewer instances than hosts with data are refused, with the host to drain", async () => {

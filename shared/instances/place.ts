@@ -5,6 +5,7 @@
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
+import { memoryLimitBytes } from "../env/heap.js";
 import { OpError } from "../errors.js";
 import { hostPortText, parseHostPort } from "../input/host-port.js";
 
@@ -13,6 +14,7 @@ const PORT_STEP = 10;
 const FOLDER = "instances";
 /** From this number of cores on, one core is left to clients, snapshots and the system. */
 const MANY_CORES = 3;
+const INSTANCE_BYTES = 512 * 2 ** 20;
 
 /** Directory of an instance: `directory` itself for the first one, `instances/2` and so on below it for the others. */
 export function instanceDirectory(directory: string, instance: number): string {
@@ -73,6 +75,14 @@ export async function refuseFewer(directory: string, count: number, readHostId: 
   const remedy = `run ${last} again, then ${commands}; stop, and delete that directory`;
   const what = `instances is ${count}, but ${place} holds host ${hostId}: ${remedy}`;
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}
+
+/**
+ * Like `instancesForCores`, but at most one instance for each 512 MiB. A container without a CPU limit sees all the cores of
+ * its node, however little memory it has.
+ */
+export function instancesForMachine(cores = availableParallelism(), memoryBytes = memoryLimitBytes()): number {
+  return Math.max(1, Math.min(instancesForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
 }
 
 /** One instance for each core; one core fewer from three cores on. */

@@ -5,18 +5,16 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { oldBuild } from "../compat/old-build.js";
 import type { Program } from "./system-run.js";
+import { hostVariables } from "./v8-flags.js";
 
 /** Root of the checkout, seen from dist/test/bench. */
 export const ROOT = path.resolve(fileURLToPath(new URL("../../../", import.meta.url)));
-
-/** The same values as the `drumline` command sets. */
-const ENVIRONMENT = { UV_THREADPOOL_SIZE: "16" };
 
 export const OURS: Program = {
   name: "ours",
   command: process.execPath,
   args: [path.join(ROOT, "dist", "test", "bench", "ours", "process.js")],
-  env: ENVIRONMENT,
+  env: hostVariables(),
 };
 /** Drumline with one host per machine: the baseline of rows that run several `instances`. */
 export const ONE_HOST = { ...OURS, name: "one host" };

@@ -123,7 +123,7 @@ export const LAYERS: readonly Layer[] = [
     may: [...PURE, ...PORTS, "shared/files/", "shared/env/heap.ts"],
     packages: [...NODE, "lmdb"],
   },
-  { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
+  { folder: "shared/instances/", may: [...PURE, ...PORTS, "shared/env/heap.ts"], packages: NODE },
   { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
   { folder: "shared/objects/", may: PURE, packages: ["node:buffer", "node:util", "node:diagnostics_channel"] },
   {

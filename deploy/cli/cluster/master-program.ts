@@ -19,6 +19,7 @@ import { askMasters } from "../process/find-shard-zero.js";
 import { loggerOf } from "../process/logger.js";
 import { ProcessLife } from "../process/process-life.js";
 import { masterMembers, openMaster } from "../process/run-master.js";
+import { startUp } from "../process/start-up.js";
 import { readGrowth, removeGrowth } from "./growth-file.js";
 import { isVacant } from "./vacant.js";
 
@@ -33,6 +34,7 @@ export interface MasterInput {
   readonly values: MasterConfig;
 }
 
+startUp("server");
 const parent = await awaitParent();
 const { json, data, raftAddress, values } = parent.data as MasterInput;
 const output = new Output(json);

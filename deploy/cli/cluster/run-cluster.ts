@@ -67,7 +67,7 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
   for (const text of given.warnings) logger.warn({}, text);
   const config = { ...given, values: await withReachablePorts(given.values, logger) };
   const settings = machineSettingsOf(config);
-  const life = new ProcessLife(output.json);
+  const life = new ProcessLife(output.json, logger);
   const machine = { ...serving, config, settings, life, logger, stopMs: shutdownTimeout + EXIT_MS };
   return await life.run(2 * machine.stopMs, async () => {
     const lock = await lockServeDirectory(data);
@@ -143,7 +143,7 @@ function startHosts(machine: Machine, count: number): Promise<void> {
   const { output, module, settings } = machine;
   const apps = module === undefined ? settings.host.apps : [...settings.host.apps, asMain(module)];
   const input: InstanceInput = { json: output.json, values: { ...settings.host, apps }, hasNats: true };
-  const start: StartChild = (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener);
+  const start: StartChild = (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count);
   return supervise(machine, { name: "host", count, data: input, startChild: start });
 }
 

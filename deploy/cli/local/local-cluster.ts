@@ -22,7 +22,7 @@ export const CREATE_MS = 20_000;
 export interface ClusterOptions {
   readonly directory: string;
   readonly downAfterMs: number;
-  /** Path of the CLI. Default: the one next to this file. */
+  /** Path of the CLI. Default: the `drumline` command of this package. */
   readonly program?: string;
   /** Additional flags of every master. */
   readonly masterFlags?: readonly string[];
@@ -60,7 +60,7 @@ const UNKNOWN = { raftAddress: "", apiAddress: "", httpAddress: "", hostId: "" }
 
 /** Timeout of a CLI command. It is long because processes start slowly on a busy machine. */
 const COMMAND_LIMIT_MS = 120_000;
-const BESIDE = fileURLToPath(new URL("../main.js", import.meta.url));
+const LAUNCHER = fileURLToPath(new URL("../../../../deploy/drumline.cjs", import.meta.url));
 
 export class LocalCluster {
   readonly masters: Member[] = [];
@@ -244,7 +244,7 @@ export class LocalCluster {
   }
 
   get #program(): string {
-    return this.#options.program ?? BESIDE;
+    return this.#options.program ?? LAUNCHER;
   }
 
   #spawnMaster(name: string, dataDir: string, ports: number): DrumlineProcess {

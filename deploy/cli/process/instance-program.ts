@@ -6,7 +6,9 @@ import { Output } from "../common/output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
 import { ProcessLife } from "./process-life.js";
 import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
+import { startUp } from "./start-up.js";
 
+startUp("host");
 const parent = await awaitParent();
 const { json, values, hasNats } = inputOf(parent.data);
 const settings = settingsOfInstance(values, parent.instance);

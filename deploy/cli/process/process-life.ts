@@ -4,6 +4,7 @@
  * ends the process with exit code 70, or by a signal if a thread hangs in a write that never returns.
  */
 import { writeSync } from "node:fs";
+import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
 import { EXIT, failureText, fatalText } from "../common/failure.js";
 
@@ -17,12 +18,14 @@ export class ProcessLife {
   readonly #stop = new AbortController();
   readonly #steps: (() => unknown)[] = [];
   readonly #json: boolean;
+  readonly #logger: Logger;
   #ready = false;
   #isStartAborted = false;
 
-  /** `json`: write failures to stderr as JSON. */
-  constructor(json = false) {
+  /** `json`: write failures to stderr as JSON. `logger` records the beginning and the end of a shutdown. */
+  constructor(json = false, logger: Logger = silentLogger) {
     this.#json = json;
+    this.#logger = logger;
   }
 
   /** Aborted when the process must stop. */
@@ -87,12 +90,15 @@ export class ProcessLife {
       throw error;
     }
     await stopped;
-    process.exit(await this.#close(shutdownTimeoutMs));
+    const exitCode = await this.#close(shutdownTimeoutMs);
+    this.#logger.info({ exitCode }, "stopped");
+    process.exit(exitCode);
   }
 
   #listen(): Promise<void> {
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
       if (this.#stop.signal.aborted) process.exit(128 + SIGNAL_NUMBERS[signal]);
+      this.#logger.info({ signal }, "shutting down");
       this.#stop.abort();
     };
     process.on("SIGTERM", onSignal);

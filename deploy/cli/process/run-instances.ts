@@ -35,17 +35,17 @@ export async function runInstances(
   { values, hasNats }: Omit<InstanceInput, "json">,
   count: number,
 ): Promise<never> {
-  const life = new ProcessLife(output.json);
+  const logger = loggerOf(output, values.logLevel);
+  const life = new ProcessLife(output.json, logger);
   const limitMs = values.shutdownTimeout + EXIT_MS;
   return await life.run(limitMs + EXIT_MS, async () => {
     const input: InstanceInput = { json: output.json, values, hasNats };
-    const logger = loggerOf(output, values.logLevel);
     warnOfHeaps(count, logger);
     const supervisor = new Supervisor({
       count,
       data: input,
       env: createRealEnv({ logger }),
-      startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener),
+      startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count),
       onReady: (line) => output.line(String(line)),
     });
     life.defer(() => supervisor.stop(limitMs));

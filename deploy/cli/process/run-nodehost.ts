@@ -5,7 +5,7 @@
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { instancePort, instancesForCores, lastInstance, refuseFewer } from "../../../shared/instances/index.js";
+import { instancePort, instancesForMachine, lastInstance, refuseFewer } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { loggerOf } from "./logger.js";
@@ -27,7 +27,7 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
     return await runInstances(output, { values, hasNats }, count);
   }
   const { openNodeHost, readyLine } = await import("./open-nodehost.js");
-  const life = new ProcessLife(output.json);
+  const life = new ProcessLife(output.json, logger);
   return await life.run(values.shutdownTimeout, async () => {
     output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, life })));
   });
@@ -49,7 +49,7 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
  * number must include them.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
-  if (instances === "auto") return await lastInstance(data, instancesForCores(), readHostId);
+  if (instances === "auto") return await lastInstance(data, instancesForMachine(), readHostId);
   await refuseFewer(data, instances, readHostId);
   return instances;
 }

@@ -12,6 +12,7 @@ import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
 import { startApps } from "../process/host-start.js";
+import { withIpv4Fallback } from "../process/ipv6.js";
 import { loggerOf } from "../process/logger.js";
 import { onErrorOf } from "../process/module-errors.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
@@ -36,7 +37,7 @@ export async function runSingle(serving: Serving): Promise<never> {
   const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
   const logger = loggerOf(output, values.logLevel);
-  const life = new ProcessLife(output.json);
+  const life = new ProcessLife(output.json, logger);
   return await life.run(values.shutdownTimeout, async () => {
     const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
@@ -45,6 +46,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     if (loopback !== undefined) logger.warn({}, loopbackText(values.host, loopback));
     const isNamed = values.host !== SINGLE_DEFAULTS.host;
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
+    const settings = await withIpv4Fallback(values);
     const calls = {
       onError: onErrorOf(apps),
       showErrors: process.env["NODE_ENV"] === "development",
@@ -52,7 +54,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     };
     const { signal, fatal: onFatal } = life;
     const starting = startSingle({
-      settings: values,
+      settings,
       apps,
       shards,
       storage,

@@ -20,6 +20,7 @@ interface Flags {
   readonly repeat: number;
   readonly seconds: number;
   readonly warmup: number;
+  readonly pause?: number;
   readonly dir: string;
 }
 
@@ -43,6 +44,7 @@ const flags = read<Flags>(
     .option("--repeat <n>", "rounds of each row", positive, 3)
     .option("--seconds <n>", "length of a round", positive, 3)
     .option("--warmup <seconds>", "load before each round that does not count", positive, 8)
+    .option("--pause <seconds>", "idle time before each round but the first; V8 may discard code after 100", positive)
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   mistake,
 );
@@ -56,12 +58,15 @@ const results = await runAccounts({
   rounds: flags.repeat,
   roundMs: 1000 * flags.seconds,
   warmupMs: 1000 * flags.warmup,
+  pauseMs: 1000 * (flags.pause ?? 0),
   under: flags.dir,
   note: (text) => process.stderr.write(`bench: ${text}\n`),
 });
 console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
 console.log(`medians of ${flags.repeat} rounds of ${flags.seconds} s, each after ${flags.warmup} s of warm-up`);
-console.log("µs, writes and sleeps are for one call; cold is the first second of the warm-up");
+console.log(
+  "µs, writes and sleeps are for one call; the first second is that of the warm-up, which follows any --pause",
+);
 console.log(table(results));
 console.log(warmupLines(results).join("\n"));
 console.log("the sums were right after every row");

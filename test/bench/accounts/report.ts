@@ -23,7 +23,7 @@ const COLUMNS: readonly (readonly [string, Figure])[] = [
   ["sleeps", "sleeps"],
   ["server MiB", "serverMiB"],
   ["client MiB", "clientMiB"],
-  ["calls/s when cold", "coldPerSecond"],
+  ["calls/s in the first second", "coldPerSecond"],
 ];
 
 export const shown = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });

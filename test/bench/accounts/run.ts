@@ -28,6 +28,8 @@ export interface RunOptions {
   readonly roundMs: number;
   /** Load before each round that does not count. A system's first round gets three times as much. */
   readonly warmupMs: number;
+  /** The idle time between rounds. */
+  readonly pauseMs?: number;
   readonly under: string;
   readonly note: (text: string) => void;
 }
@@ -45,7 +47,7 @@ export interface Round extends Load {
 
 /** A round after its warm-up. */
 export interface WarmRound extends Round {
-  /** Calls a second at the beginning of the warm-up, when the system had been idle. */
+  /** Calls per second at the beginning of the warm-up. */
   readonly coldPerSecond: number;
   /** Calls a second in each second of the warm-up. */
   readonly warmup: readonly number[];
@@ -164,6 +166,7 @@ async function runRow(row: Row, all: readonly Running[], options: RunOptions): P
     if (takesPart && (await system.servers.offer(row.operation))) rows.set(system, []);
   }
   for (let left = row.kills === true ? 1 : options.rounds; left > 0; left--) {
+    if (left < options.rounds && row.kills !== true) await sleep(options.pauseMs ?? 0);
     for (const [system, done] of rows) done.push(await system.warmRound(row, options));
   }
   for (const system of rows.keys()) await system.check();

@@ -3,6 +3,7 @@
  * and its previous address if it is restarted.
  */
 import { createHash } from "node:crypto";
+import { startUp } from "../../../deploy/cli/process/start-up.js";
 import {
   NodeHost,
   noOpSession,
@@ -27,10 +28,13 @@ import {
   type Times,
   type Window,
 } from "../plan.js";
+import { HAS_V8_FLAGS } from "../v8-flags.js";
 import { runClients } from "./client-thread.js";
 import { CallClients, GatewayClients, type RemoteClients } from "./grpc-clients.js";
 import { ConcurrentSlots, MemorySlots, OnDiskSlots } from "./machine.js";
 import { Trace } from "./trace.js";
+
+if (HAS_V8_FLAGS) startUp("host");
 
 const COMPACTION_OVERHEAD = 10_000;
 const LEADERS_LIMIT_MS = 120_000;

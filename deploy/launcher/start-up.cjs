@@ -1,0 +1,90 @@
+/**
+ * Sets V8's flags for a process. The `drumline` command, the servers that it starts and the benchmarks all call `startUp`,
+ * so a server behaves the same however it was started. The library never calls it.
+ *
+ * V8 reads these flags at each use, and NODE_OPTIONS does not accept them. A flag that the user gives to Node stays in
+ * force. V8 prints a warning for an unknown flag, so each flag is set only on the versions of Node that have it.
+ */
+"use strict";
+
+const { subscribe } = require("node:diagnostics_channel");
+const { totalmem } = require("node:os");
+const { constants, PerformanceObserver } = require("node:perf_hooks");
+
+/** The role of each command that keeps running. All other commands have the role "command". */
+const ROLES = new Map([
+  ["nodehost", "host"],
+  ["serve", "host"],
+  ["master", "server"],
+  ["broker", "server"],
+  ["dev", "server"],
+  ["demo", "server"],
+]);
+const NODE_MAJOR = Number.parseInt(process.versions.node, 10);
+const SMALL_MACHINE_BYTES = 2 ** 30;
+/** New buffers count as growth, so without a minimum a small heap would be collected several times per second. */
+const GROWTH = { percent: 50, bytesMin: 64 * 2 ** 20 };
+
+/** `args` are the arguments of the `drumline` command. */
+function roleOf(args) {
+  return ROLES.get(args.find((arg) => ROLES.has(arg))) ?? "command";
+}
+
+/** True if the machine or container has so little memory that saving it matters more than speed. */
+function isSmallMachine() {
+  return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY) <= SMALL_MACHINE_BYTES;
+}
+
+/** `role` is "host", "server" (any other long-running process) or "command". */
+function startUp(role) {
+  if (role !== "command") collectBuffersYoung();
+  if (role === "host" && !isSmallMachine()) keepOptimizedCode();
+  limitGarbageWithDataOnDisk();
+}
+
+function isGiven(pattern) {
+  return pattern.test(`${process.execArgv}`);
+}
+
+function setFlag(flag) {
+  require("node:v8").setFlagsFromString(flag);
+}
+
+/**
+ * V8 collects the young generation when its buffers reach four times this capacity. With the default of Node 24, a
+ * collection of the whole heap always comes first.
+ */
+function collectBuffersYoung() {
+  if (NODE_MAJOR === 24 && !isGiven(/new[-_]space/)) setFlag("--scavenger-max-new-space-capacity-mb=4");
+}
+
+/**
+ * In an idle process, V8's memory reducer frees the shapes of short-lived objects, and discards the code that was optimized
+ * for them. Node 24 can run it without that effect. The other versions can only turn it off, which leaves the garbage to
+ * the next ordinary collection. Node 20 cannot do that once it has started.
+ */
+function keepOptimizedCode() {
+  if (isGiven(/memory[-_]reducer/)) return;
+  if (NODE_MAJOR === 24) setFlag("--no-memory-reducer-favors-memory");
+  else if (NODE_MAJOR === 22 || NODE_MAJOR === 26) setFlag("--memory-reducer-gc-count=0");
+}
+
+/** V8 lets garbage grow to several times the live heap. A host with data on disk needs that memory for the page cache. */
+function limitGarbageWithDataOnDisk() {
+  let isSet = isGiven(/heap[-_]growing/);
+  subscribe("drumline:disk-store-opened", () => {
+    if (isSet) return;
+    isSet = true;
+    setGrowth();
+    new PerformanceObserver((list) => {
+      if (list.getEntries().some(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)) setGrowth();
+    }).observe({ type: "gc" });
+  });
+}
+
+function setGrowth() {
+  const leastPercent = Math.round((100 * GROWTH.bytesMin) / require("node:v8").getHeapStatistics().used_heap_size);
+  setFlag(`--heap-growing-percent=${Math.max(GROWTH.percent, leastPercent)}`);
+}
+
+module.exports = { isSmallMachine, roleOf, startUp };
