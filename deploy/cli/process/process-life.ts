@@ -96,8 +96,11 @@ export class ProcessLife {
   }
 
   #listen(): Promise<void> {
+    // A signal to the whole process group may arrive after the parent has closed the channel. It is still the first one.
+    let hadSignal = false;
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
-      if (this.#stop.signal.aborted) process.exit(128 + SIGNAL_NUMBERS[signal]);
+      if (hadSignal) process.exit(128 + SIGNAL_NUMBERS[signal]);
+      hadSignal = true;
       this.#logger.info({ signal }, "shutting down");
       this.#stop.abort();
     };

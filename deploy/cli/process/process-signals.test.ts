@@ -1,0 +1,40 @@
+/** Which signal makes a process skip the rest of its graceful shutdown. */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { test } from "node:test";
+
+/** Its shutdown lasts until its standard input ends. It prints a line at its start, at its shutdown and at each signal. */
+const PROGRAM = `
+import { once } from "node:events";
+import { ProcessLife } from ${JSON.stringify(new URL("./process-life.js", import.meta.url).href)};
+const life = new ProcessLife();
+life.defer(() => {
+  console.log("stopping");
+  return once(process.stdin.resume(), "end");
+});
+await life.run(600_000, async () => {
+  process.on("SIGTERM", () => console.log("signal"));
+  console.log("started");
+});`;
+
+for (const [signals, expected] of [
+  [1, 0],
+  [2, 143],
+] as const) {
+  test(`after its parent has released it, a process that gets ${signals} SIGTERM exits with ${expected}`, async () => {
+    const stdio = ["pipe", "pipe", "inherit", "ipc"] as const;
+    const child = spawn(process.execPath, ["--input-type=module", "-e", PROGRAM], { stdio: [...stdio] });
+    const exited = once(child, "exit");
+    const nextLine = () => Promise.race([once(child.stdout ?? assert.fail(), "data"), exited]);
+    await nextLine();
+    child.disconnect();
+    await nextLine();
+    for (let sent = 0; sent < signals; sent++) {
+      child.kill("SIGTERM");
+      await nextLine();
+    }
+    child.stdin?.on("error", () => {}).end();
+    assert.deepEqual(await exited, [expected, null]);
+  });
+}
