@@ -56,6 +56,8 @@ export class SimDisk implements Files {
   fault: ((operation: SimOperation) => SimFault | undefined) | undefined;
   /** May be changed at any time, to fill or enlarge the disk. */
   capacityBytes: number;
+  /** Additional time of each write through a durable handle, such as that of the log. Requires `timers`. */
+  durableWriteMs: ((bytes: number) => number) | undefined;
 
   constructor(options: SimDiskOptions = {}) {
     this.#options = options;
@@ -289,7 +291,10 @@ export class SimDisk implements Files {
       path,
       durable: options.durable === true,
       readOnly: options.readOnly === true,
-      run: (kind, begin) => (epoch === this.#epoch ? this.#run(kind, path, begin) : new Promise(() => {})),
+      run: (kind, begin, bytes = 0) => {
+        if (epoch !== this.#epoch) return new Promise(() => {});
+        return this.#run(kind, path, begin, options.durable === true && bytes > 0 ? this.durableWriteMs?.(bytes) : 0);
+      },
       nextMark: () => {
         this.#mark += 1;
         return this.#mark;
@@ -302,7 +307,7 @@ export class SimDisk implements Files {
   }
 
   /** `begin` takes effect at once, and returns the function that runs when the operation settles. */
-  #run<T>(kind: SimOperationKind, path: string, begin: () => () => T): Promise<T> {
+  #run<T>(kind: SimOperationKind, path: string, begin: () => () => T, extraMs = 0): Promise<T> {
     this.#operations += 1;
     const operation = { kind, path, number: this.#operations };
     const epoch = this.#epoch;
@@ -314,7 +319,7 @@ export class SimDisk implements Files {
           if (epoch === this.#epoch && !this.#stopped) call();
         };
         const { timers, latencyMs } = this.#options;
-        const delayMs = latencyMs?.(operation) ?? 0;
+        const delayMs = (latencyMs?.(operation) ?? 0) + extraMs;
         if (timers !== undefined && delayMs > 0) timers.after(delayMs, now);
         else queueMicrotask(now);
       };

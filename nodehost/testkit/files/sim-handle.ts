@@ -9,7 +9,8 @@ export interface DiskAccess {
   readonly path: string;
   readonly durable: boolean;
   readonly readOnly: boolean;
-  run<T>(kind: SimOperationKind, begin: () => () => T): Promise<T>;
+  /** `bytes` is the size of a write. */
+  run<T>(kind: SimOperationKind, begin: () => () => T, bytes?: number): Promise<T>;
   nextMark(): number;
   /** Takes disk space for new blocks. Throws ENOSPC. */
   reserve(blocks: number): void;
@@ -33,7 +34,7 @@ export class SimHandle implements FileHandle {
   }
 
   write(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#operation("write", () => {
+    const begin = (): (() => void) => {
       if (this.#disk.readOnly) throw failure("EBADF", this.#disk.path);
       this.#disk.reserve(this.#file.newBlocks(position, bytes.length));
       const mark = this.#disk.nextMark();
@@ -42,7 +43,8 @@ export class SimHandle implements FileHandle {
       return () => {
         if (this.#disk.durable) this.#file.makeDurable(mark, range);
       };
-    });
+    };
+    return this.#operation("write", begin, bytes.length);
   }
 
   sync(): Promise<void> {
@@ -71,9 +73,9 @@ export class SimHandle implements FileHandle {
     return Promise.resolve();
   }
 
-  #operation<T>(kind: SimOperationKind, begin: () => () => T): Promise<T> {
+  #operation<T>(kind: SimOperationKind, begin: () => () => T, bytes = 0): Promise<T> {
     if (this.#closed) return Promise.reject(failure("EBADF", this.#disk.path));
-    return this.#disk.run(kind, begin);
+    return this.#disk.run(kind, begin, bytes);
   }
 }
 

@@ -121,10 +121,13 @@ export class SimCluster {
   readonly spare: SimMachine;
   /** Receives every delivered message of the message lane. */
   onBytes: ((from: string, bytes: Uint8Array) => void) | undefined;
+  /** Of the logs that are opened from now on. */
+  segmentSizes: SegmentSizes;
   readonly #options: SimClusterOptions;
 
   constructor(options: SimClusterOptions = {}) {
     this.#options = options;
+    this.segmentSizes = options.segmentSizes ?? SEGMENTS;
     const world = new VirtualWorld(options.seed ?? 1);
     this.world = world;
     const { env } = world.hostEnv(silentLogger);
@@ -242,7 +245,7 @@ export class SimCluster {
       env,
       checkpointStore: machine.checkpoints.factory,
       onFatal,
-      segmentSizes: this.#options.segmentSizes ?? SEGMENTS,
+      segmentSizes: this.segmentSizes,
     });
   }
 

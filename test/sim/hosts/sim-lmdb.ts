@@ -41,6 +41,8 @@ interface Range {
 type Process = Pick<Env, "timers" | "random">;
 
 export class SimLmdb {
+  /** Additional time of a commit that writes this many bytes. */
+  flushMs: ((bytes: number) => number) | undefined;
   readonly #files = new Map<string, DataFile>();
 
   /** The `openCheckedLmdb` of one process. */
@@ -50,7 +52,7 @@ export class SimLmdb {
       this.#files.set(directory, file);
       const isUnclean = file.isInUse;
       file.isInUse = true;
-      const db = new Database(file, process);
+      const db = new Database(file, process, (bytes) => this.flushMs?.(bytes) ?? 0);
       const close = async (): Promise<void> => {
         await db.close();
         file.isInUse = false;
@@ -64,12 +66,15 @@ export class SimLmdb {
 class Database {
   readonly #file: DataFile;
   readonly #process: Process;
+  readonly #flushMs: (bytes: number) => number;
   /** The changes of the batch that is being made. */
   #changes: ((values: Map<string, Buffer>) => unknown)[] | undefined;
+  #changedBytes = 0;
   #committed: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(file: DataFile, process: Process) {
+  constructor(file: DataFile, process: Process, flushMs: (bytes: number) => number) {
+    this.#flushMs = flushMs;
     this.#file = file;
     this.#process = process;
   }
@@ -101,6 +106,7 @@ class Database {
   put(key: Buffer, value: Buffer): void {
     const [name, copy] = [key.toString("latin1"), Buffer.from(value)];
     this.#change((values) => values.set(name, copy));
+    this.#changedBytes += key.length + value.length;
   }
 
   remove(key: Buffer): void {
@@ -115,12 +121,16 @@ class Database {
   batch(change: () => void): Promise<void> {
     const changes: ((values: Map<string, Buffer>) => unknown)[] = [];
     this.#changes = changes;
+    this.#changedBytes = 0;
     try {
       change();
     } finally {
       this.#changes = undefined;
     }
+    const bytes = this.#changedBytes;
     this.#committed = this.#committed.then(async () => {
+      const flushMs = this.#flushMs(bytes);
+      if (flushMs > 0) await pause(this.#process.timers, flushMs);
       await this.#pause(COMMIT_MS);
       const values = new Map(this.#content().values);
       for (const apply of changes) apply(values);

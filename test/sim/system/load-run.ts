@@ -1,6 +1,5 @@
 /**
- * A simulated system under load from the real clients. Application code costs virtual CPU time (load-apps.ts), and the
- * load is open-loop: calls start at their rate whether or not earlier calls have been answered.
+ * A simulated system under load from the real clients. Application code costs virtual CPU time (load-apps.ts).
  *
  * The invariants of the masters hold throughout, and `verify` adds two for every call:
  * - C1: an acknowledged write is applied once, a `rejected` write never, any other write at most once, and no read is stale.
@@ -14,14 +13,21 @@ import {
   encodeKvQuery,
   kvBytes,
 } from "../../../nodehost/apps/index.js";
+import { type App, type NodeHost, noOpSession } from "../../../nodehost/index.js";
+import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
+import { SlotCache } from "../../../nodehost/objects/table/slot-cache.js";
 import { objectApp, objectCalls } from "../../../nodehost/objects.js";
+import type { DiskHostEnv } from "../../../nodehost/rsm/state-machine.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry, type ShardSession } from "../../../shared/client/index.js";
 import { connectWith } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
+import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { History, type Operation } from "../hosts/history.js";
+import { SimLmdb } from "../hosts/sim-lmdb.js";
 import { records, whyNotWhole } from "./calm.js";
 import { OBJECTS_APP } from "./keyspace.js";
 import { type Charge, costlyKv, defineJournal, tagOf } from "./load-apps.js";
@@ -37,6 +43,24 @@ export interface CallSpec {
   readonly timeoutMs: number;
   /** Default: one of `KEYS`, at random. */
   readonly key?: string;
+  /** The cost of a proposal is a wait in `update`, and leaves the event loop free. */
+  readonly isAsync?: boolean;
+  /** The size of the padding of a write. Default: 0. */
+  readonly bytes?: number;
+  /** The number of a client, 0 by default. An embedded `propose` or `read` is made on the leader's host. */
+  readonly caller?: number | "embedded";
+}
+
+type Limit = Pick<CallSpec, "timeoutMs" | "caller">;
+
+export interface KeyspaceShape {
+  readonly shards: number;
+  readonly storage: ObjectStorage;
+}
+
+interface Client {
+  readonly objects: ObjectClient;
+  readonly shards: ShardClient;
 }
 
 export interface LoadCall extends CallSpec {
@@ -54,29 +78,49 @@ const KEYS = 64;
 const ARRIVAL_MS = 20;
 /** How long after its timeout a call may end. */
 const LATE_MS = 400;
+/** The log holds only a few segments, and workloads write tens of megabytes. */
+const SEGMENTS = { firstBytes: 256 * 1024, maxBytes: 16 * 1024 * 1024 };
+const CACHE_BYTES = 64 * 1024 * 1024;
+
+/** Behaves as on a host with many shards on disk, whose transactions are small. Large ones would make a run slow. */
+class CrowdedMachine extends DiskObjectMachine {
+  override useHostEnv(env: DiskHostEnv): void {
+    for (let others = 0; others < 256; others++) env.changes?.open();
+    super.useHostEnv(env);
+  }
+}
 
 export class LoadRun extends SystemRun {
   /** By tag. */
   readonly calls = new Map<string, LoadCall>();
+  /** By host. Empty unless the objects are on disk. */
+  readonly lmdbs = new Map<number, SimLmdb>();
   readonly #history = new History();
   readonly #finalContent = new Map<string, string>();
   readonly #idleSessions: ShardSession[] = [];
-  #connected: { readonly objects: ObjectClient; readonly shards: ShardClient; readonly kvShard: ShardId } | undefined;
+  #clients: readonly Client[] = [];
+  #kvShards: readonly ShardId[] = [];
   #openCalls = 0;
 
   /** Starts four hosts and a master, with one kv shard and a keyspace, and connects the clients. */
-  static async open(seed: number, given: Partial<SystemOptions> = {}, objectShards = 1): Promise<LoadRun> {
+  static async open(
+    seed: number,
+    given: Partial<SystemOptions> = {},
+    keyspace: KeyspaceShape = { shards: 1, storage: "memory" },
+  ): Promise<LoadRun> {
     const size = { hosts: 4, masters: 1, zones: 0, shards: 1, voters: 3, snapshotEntries: 0, catchUpEntries: 1_000 };
     const calm = { rttMs: 100, downAfterMs: 5_000, faults: [], balance: false, goneForever: false };
     const run = new LoadRun(drawOptions(seed, { ...size, ...calm, ...given }));
-    run.system.kvOf = (number) => costlyKv(run.#chargeOn(number));
+    run.system.cluster.segmentSizes = SEGMENTS;
+    run.system.kvOf = (number) => costlyKv(run.#chargeOn(number), run.system.cluster.env.timers);
     run.system.objects = {
-      appOf: (number) => objectApp(OBJECTS_APP, [defineJournal(run.#chargeOn(number))]),
+      appOf: (number, env) => run.#objectAppOn(number, env, keyspace.storage),
       serve: (host) => void objectCalls(host, { commandLimitMs: 0 }),
     };
     run.clients.stop();
     await run.begin();
-    await run.#createKeyspace(objectShards);
+    await run.#createKeyspace(keyspace.shards);
+    run.#kvShards = (records(run) ?? []).flatMap(({ spec, shardId }) => (spec.app === "kv" ? shardId : []));
     await run.connect();
     return run;
   }
@@ -86,12 +130,14 @@ export class LoadRun extends SystemRun {
   }
 
   /** Later calls use new clients, which know nothing of earlier calls. */
-  async connect(): Promise<void> {
+  async connect(count = 1): Promise<void> {
     const { world, apiAddresses } = this.system;
-    const access = this.system.clientAccess();
-    const objects = await world.until(connectWith(access, apiAddresses, {}));
-    const shards = new ShardClient(await world.until(ShardRegistry.open(apiAddresses, access)));
-    this.#connected = { objects, shards, kvShard: this.shardOf("read") };
+    const open = async (): Promise<Client> => {
+      const access = this.system.clientAccess();
+      const objects = await connectWith(access, apiAddresses, {});
+      return { objects, shards: new ShardClient(await ShardRegistry.open(apiAddresses, access)) };
+    };
+    this.#clients = await world.until(Promise.all(Array.from({ length: Math.max(1, count) }, open)));
   }
 
   /** The first shard that serves this kind of call. */
@@ -104,13 +150,13 @@ export class LoadRun extends SystemRun {
   }
 
   /** Starts one call. */
-  call(spec: CallSpec): LoadCall {
+  call(spec: CallSpec, onEnd?: () => void): LoadCall {
     const { world } = this.system;
-    const tag = tagOf(this.calls.size, spec.costMs);
+    const tag = tagOf(this.calls.size, spec.costMs, spec.isAsync);
     const open = { latencyMs: Number.POSITIVE_INFINITY, error: undefined, hosts: new Set<number>() };
     const call: LoadCall = { ...spec, ...open, tag, startedMs: world.nowMs };
     this.calls.set(tag, call);
-    this.#record(call).catch((error: unknown) => this.fail(`C1: ${call.kind} ${tag} threw ${String(error)}`));
+    this.#record(call).then(onEnd, (error: unknown) => this.fail(`C1: ${call.kind} ${tag} threw ${String(error)}`));
     return call;
   }
 
@@ -135,7 +181,7 @@ export class LoadRun extends SystemRun {
     await this.settle();
     await this.#waitUntilHealthy();
     const readFinal = async (key: string): Promise<void> => {
-      this.#finalContent.set(key, await this.#read(key, "", 30_000));
+      this.#finalContent.set(key, await this.#read(key, "", { timeoutMs: 60_000 }));
     };
     await this.system.world.until(
       Promise.all([...new Set(this.#history.operations.map(({ key }) => key))].map(readFinal)),
@@ -154,6 +200,20 @@ export class LoadRun extends SystemRun {
     return (tag, costMs) => {
       this.calls.get(tag)?.hosts.add(number);
       this.system.block(number, costMs);
+    };
+  }
+
+  #objectAppOn(number: number, env: Env, storage: ObjectStorage): App {
+    const journal = defineJournal(this.#chargeOn(number));
+    if (storage === "memory") return objectApp(OBJECTS_APP, [journal]);
+    const lmdb = this.lmdbs.get(number) ?? new SimLmdb();
+    this.lmdbs.set(number, lmdb);
+    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
+    const types = new Map([[journal.name, journal]]);
+    return {
+      name: OBJECTS_APP,
+      kind: "onDisk",
+      create: (_, id, { dataDir }) => new CrowdedMachine(id, types, { ...options, directory: dataDir }),
     };
   }
 
@@ -185,7 +245,7 @@ export class LoadRun extends SystemRun {
     const operation = this.#history.begin(isRead ? "read" : "append", key, isRead ? "" : tag);
     this.#openCalls += 1;
     try {
-      if (isRead) operation.seen = await this.#read(key, tag, timeoutMs);
+      if (isRead) operation.seen = await this.#read(key, tag, call);
       else operation.lengthAfter = await this.#append(operation, call);
       this.#history.end(operation, "ok", "");
     } catch (error) {
@@ -202,20 +262,32 @@ export class LoadRun extends SystemRun {
     if (call.latencyMs > limitMs) this.fail(`C2: ${kind} ${tag} took ${call.latencyMs} ms of ${timeoutMs} ms`);
   }
 
-  async #read(key: string, tag: string, timeoutMs: number): Promise<string> {
-    if (key.startsWith("object")) return await this.#journal(key, timeoutMs).content(tag);
-    const { shards, kvShard } = defined(this.#connected, "connected clients");
+  async #read(key: string, tag: string, limit: Limit): Promise<string> {
+    if (key.startsWith("object")) return await this.#journal(key, limit).content(tag);
+    const { timeoutMs, caller } = limit;
+    const shardId = this.#kvShardOf(key);
     const query = Buffer.concat([encodeKvQuery({ op: "get", key: kvBytes(key) }), kvBytes(tag)]);
-    const answer = defined(await shards.read(kvShard, query, { timeoutMs }), "an answer of kv");
+    const answer = await (caller === "embedded"
+      ? this.#onLeader(shardId, (host) => host.syncRead(shardId, query, { timeoutMs }))
+      : this.#clientOf(limit).shards.read(shardId, query, { timeoutMs }));
+    assert.ok(answer instanceof Uint8Array, "kv answers bytes");
     return Buffer.from(decodeKvAnswer(answer).bytes).toString();
   }
 
-  async #append({ key, value }: Operation, { kind, timeoutMs }: CallSpec): Promise<number> {
-    if (kind === "command") return await this.#journal(key, timeoutMs).append(value);
-    const { shards, kvShard } = defined(this.#connected, "connected clients");
-    const command = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
-    if (kind === "propose") return decodeKvNumber((await shards.propose(kvShard, command, { timeoutMs })).data);
-    const session = this.#idleSessions.pop() ?? (await shards.withSession(kvShard, { timeoutMs }));
+  async #append({ key, value }: Operation, spec: CallSpec): Promise<number> {
+    const { kind, timeoutMs, caller, bytes = 0 } = spec;
+    // Each padding differs from the last one, so that all of it is written.
+    if (kind === "command") return await this.#journal(key, spec).append(value, "".padEnd(bytes, value));
+    const shardId = this.#kvShardOf(key);
+    const unpadded = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+    const command = Buffer.concat([unpadded], unpadded.length + bytes);
+    if (caller === "embedded") {
+      const propose = (host: NodeHost) => host.syncPropose(noOpSession(shardId), command, { timeoutMs });
+      return decodeKvNumber(defined((await this.#onLeader(shardId, propose)).data, "the result of an append"));
+    }
+    const { shards } = this.#clientOf(spec);
+    if (kind === "propose") return decodeKvNumber((await shards.propose(shardId, command, { timeoutMs })).data);
+    const session = this.#idleSessions.pop() ?? (await shards.withSession(shardId, { timeoutMs }));
     try {
       return decodeKvNumber((await session.propose(command, { timeoutMs })).data);
     } finally {
@@ -223,9 +295,26 @@ export class LoadRun extends SystemRun {
     }
   }
 
-  #journal(key: string, timeoutMs: number) {
-    const { objects } = defined(this.#connected, "connected clients");
-    return objects.object<ReturnType<typeof defineJournal>>("journal", key, { timeoutMs });
+  /** Makes a call in the process of the shard's leader, as soon as its event loop is free. */
+  #onLeader<T>(shardId: ShardId, call: (host: NodeHost) => Promise<T>): Promise<T> {
+    const { cluster } = this.system;
+    const [anyVoter] = this.ledger.newest(shardId)?.voters.values() ?? [];
+    const number = this.ledger.leaderOf(shardId) ?? this.system.numberOf(defined(anyVoter, "a voter"));
+    return new Promise((resolve) => cluster.machine(number).enter(() => resolve(call(cluster.host(number)))));
+  }
+
+  #kvShardOf(key: string): ShardId {
+    const sum = kvBytes(key).reduce((total, byte) => total + byte, 0);
+    return defined(this.#kvShards[sum % this.#kvShards.length], "a shard of kv");
+  }
+
+  #clientOf({ caller = 0 }: Limit): Client {
+    return defined(this.#clients[Number(caller)], "a connected client");
+  }
+
+  #journal(key: string, limit: Limit) {
+    const { timeoutMs } = limit;
+    return this.#clientOf(limit).objects.object<ReturnType<typeof defineJournal>>("journal", key, { timeoutMs });
   }
 }
 

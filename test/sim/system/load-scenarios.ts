@@ -41,12 +41,12 @@ function quickCall(kind: CallKind): CallSpec {
   return { kind, costMs: 0.1, timeoutMs: DEFAULT_TIMEOUT_MS };
 }
 
-function latencyOf(calls: readonly LoadCall[], quantile: number): number {
+export function latencyOf(calls: readonly LoadCall[], quantile: number): number {
   const sorted = calls.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
   return Math.round(sorted[Math.floor(quantile * (sorted.length - 1))] ?? 0);
 }
 
-function assertAnswered(rule: string, calls: readonly LoadCall[]): void {
+export function assertAnswered(rule: string, calls: readonly LoadCall[]): void {
   const failed = calls.filter(({ error }) => error !== undefined);
   const first = `${failed[0]?.kind} after ${failed[0]?.latencyMs} ms: ${failed[0]?.error?.message}`;
   assert.ok(failed.length === 0, `${rule}: ${failed.length} of ${calls.length} calls failed, first a ${first}`);

@@ -1,0 +1,117 @@
+/**
+ * Plays a drawn workload (load-workloads.ts) and checks the outcomes that the manual promises, whatever the bottleneck.
+ * C1 and C2 (load-run.ts) and the invariants of the masters hold as well.
+ *
+ * - O1: no call fails that the model queues answer within 80 % of its timeout, unless a leader changes.
+ * - O2: beyond the capacity, goodput stays near the capacity, and few applied commands are reported as failed.
+ * - O3: overload crashes no host and replaces no replica, and the masters can name it.
+ * - O4: in a lasting overload, rejections come early.
+ */
+import assert from "node:assert/strict";
+import { overloadNotes } from "../../../master/views/overload-notes.js";
+import { defined } from "../../../shared/assert.js";
+import { limitResources } from "./load-resources.js";
+import { type CallSpec, type LoadCall, LoadRun } from "./load-run.js";
+import { assertAnswered, latencyOf } from "./load-scenarios.js";
+import { type Overload, PHASES, type Stream, type Workload } from "./load-workloads.js";
+
+/** The election timeout is then 1.2 s, close to the default. */
+const RTT_MS = 200;
+/** The longest that any drawn workload may take. */
+const RUN_MS_MAX = 600_000;
+
+/** Starts a system with the shards and the storage of the workload. Its resources are not limited yet. */
+export function openFor(seed: number, { shards, resources }: Workload): Promise<LoadRun> {
+  const storage = Number.isFinite(resources.lmdbBytesPerSecond) ? "disk" : "memory";
+  return LoadRun.open(seed, { hosts: 4, shards, rttMs: RTT_MS }, { shards, storage });
+}
+
+function specOf({ kind, costMs, isAsync, bytes, timeoutMs, keys, clients }: Stream, number: number): CallSpec {
+  const caller = clients === 0 ? "embedded" : number % clients;
+  return { kind, costMs, isAsync, bytes, timeoutMs, key: `${number % keys}`, caller };
+}
+
+/** Starts the calls of all streams at their times. The list grows until all of them have begun. */
+async function begin(run: LoadRun, { streams, resources, isWarm }: Workload): Promise<LoadCall[]> {
+  const { system } = run;
+  await run.connect(Math.max(...streams.map(({ clients }) => clients)));
+  limitResources(system, run.lmdbs.values(), { ...resources, flushMs: 0 });
+  // Light traffic on a disk that is still fast gives the hosts measurements that the workload will contradict.
+  for (const stream of isWarm ? streams : []) {
+    const light = { ...stream, costMs: 0.01, bytes: 0, timeoutMs: 10_000 };
+    await run.offer(40, 1_200, () => specOf(light, run.calls.size));
+    await run.settle();
+  }
+  limitResources(system, run.lmdbs.values(), resources);
+  const calls: LoadCall[] = [];
+  for (const [position, stream] of streams.entries()) {
+    let started = 0;
+    const next = (): void => {
+      if (started === stream.count) return;
+      const spec = specOf(stream, started++);
+      calls.push(run.call({ ...spec, key: `${position}.${spec.key}` }, stream.shape === "pool" ? next : undefined));
+    };
+    for (const startMs of new Set(stream.startsMs)) {
+      system.cluster.env.timers.after(startMs, () => {
+        for (const each of stream.startsMs) if (each === startMs) next();
+      });
+    }
+  }
+  return calls;
+}
+
+async function finish(run: LoadRun, { streams }: Workload, calls: readonly LoadCall[]): Promise<void> {
+  const count = streams.reduce((sum, stream) => sum + stream.count, 0);
+  await run.system.world.when("C2: all calls end", () => calls.length === count && run.openCalls === 0, RUN_MS_MAX);
+}
+
+function sumOfTerms({ system }: LoadRun): number {
+  const replicas = system.hostMachines.flatMap(({ host }) => host?.getNodeHostInfo({ skipLogInfo: true }).clusterInfo);
+  return replicas.reduce((sum, replica) => sum + (replica?.term ?? 0), 0);
+}
+
+export async function playOrdinary(run: LoadRun, workload: Workload): Promise<string> {
+  const terms = sumOfTerms(run);
+  const calls = await begin(run, workload);
+  await finish(run, workload, calls);
+  const hasLeaderChanged = sumOfTerms(run) !== terms;
+  await run.verify();
+  if (hasLeaderChanged && calls.some(({ error }) => error !== undefined)) return "not judged, because a leader changed";
+  assertAnswered("O1", calls);
+  const share = Math.max(...calls.map(({ latencyMs, timeoutMs }) => latencyMs / timeoutMs));
+  return `the slowest call took ${Math.round(100 * share)} % of its timeout`;
+}
+
+export async function playOverload(run: LoadRun, overload: Overload): Promise<string> {
+  const { system } = run;
+  const { world } = system;
+  const [{ timeoutMs }] = overload.streams;
+  const { changes } = run.result();
+  const calls = await begin(run, overload);
+  await world.run(PHASES.calmMs + PHASES.onset * timeoutMs);
+  const fromMs = world.nowMs;
+  await world.run(PHASES.lasting * timeoutMs);
+  const toMs = world.nowMs;
+  const notes = overloadNotes(defined(system.leader()?.master.loop.view(), "the view of a master"));
+  await finish(run, overload, calls);
+  await run.verify();
+
+  const answered = calls.filter(({ error }) => error === undefined);
+  const answersMs = answered.map(({ startedMs, latencyMs }) => startedMs + latencyMs);
+  const goodput =
+    (1_000 * answersMs.filter((ms) => ms > fromMs && ms <= toMs).length) / (toMs - fromMs) / overload.capacity;
+  const failed = calls.filter(({ error }) => error !== undefined);
+  const wasted = failed.filter((call) => run.wasApplied(call)).length;
+  const wastedShare = wasted / (wasted + answered.length);
+  const rejectionMs = latencyOf(
+    failed.filter(({ startedMs }) => startedMs > fromMs),
+    0.5,
+  );
+  const figures = `goodput ${goodput.toFixed(2)}, ${(100 * wastedShare).toFixed(1)} % applied but failed, median rejection ${rejectionMs} ms`;
+  assert.ok(goodput >= 0.9, `O2: goodput is low: ${figures}`);
+  assert.ok(wastedShare < 0.01, `O2: work is wasted: ${figures}`);
+  assert.ok(run.result().changes === changes, `O3: a replica was replaced: ${figures}`);
+  assert.ok(notes.length > 0, `O3: the masters do not see the overload: ${figures}`);
+  assert.ok(rejectionMs <= 0.15 * timeoutMs, `O4: rejections come late: ${figures}`);
+  return figures;
+}

@@ -1,0 +1,234 @@
+/**
+ * Draws workloads from a seed: the speed of each resource, and streams of calls. An ordinary workload gets timeouts that
+ * the model queues (load-model.ts) only just meet. An overload offers a multiple of the capacity of one resource.
+ */
+import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
+import { defined } from "../../../shared/assert.js";
+import type { Random } from "../../../shared/env/env.js";
+import { longestLatencies, type ModelStream } from "./load-model.js";
+import type { Resources } from "./load-resources.js";
+import type { CallKind, CallSpec } from "./load-run.js";
+
+export const BOTTLENECKS = ["application", "update", "log", "lmdb", "link"] as const;
+export type Bottleneck = (typeof BOTTLENECKS)[number];
+
+/** Calls that are alike. */
+export interface Stream extends Pick<ModelStream, "startsMs" | "count" | "keys">, Work {
+  readonly shape: "burst" | "open loop" | "pool";
+  readonly timeoutMs: number;
+  /** The number of clients that take turns. 0: the calls are made in the process of the leader's host. */
+  readonly clients: number;
+}
+
+type Work = Required<Pick<CallSpec, "kind" | "costMs" | "isAsync" | "bytes">>;
+
+export interface Workload {
+  readonly bottleneck: Bottleneck;
+  readonly resources: Resources;
+  /** The number of shards of each app. */
+  readonly shards: number;
+  /** The hosts have served light traffic just before the workload. */
+  readonly isWarm: boolean;
+  readonly streams: readonly Stream[];
+}
+
+export interface Overload extends Workload {
+  readonly streams: readonly [Stream];
+  /** Calls per second that the bottleneck can serve. */
+  readonly capacity: number;
+  readonly factor: number;
+}
+
+/** An overload follows half the capacity for `calmMs`. Then it has an onset and a lasting part, both in timeouts. */
+export const PHASES = { calmMs: 1_000, onset: 2, lasting: 2.5 } as const;
+
+const FAST: Resources = {
+  flushMs: 0,
+  logBytesPerSecond: Number.POSITIVE_INFINITY,
+  lmdbBytesPerSecond: Number.POSITIVE_INFINITY,
+  linkRttMs: 2,
+  linkBytesPerSecond: Number.POSITIVE_INFINITY,
+  clientRttMs: 0,
+};
+/** The model queues must answer every call within this share of its timeout. */
+const ORDINARY_SHARE = 0.8;
+/** What a command adds to its padding in the log: its key and id, and for an object its state. */
+const ENVELOPE_BYTES = 300;
+/** These keep a run near one second of CPU time. */
+const STREAM_CALLS_MAX = 1_200;
+const STREAM_BYTES_MAX = 9_000_000;
+/** Calls of an open loop arrive in groups, this far apart. */
+const ARRIVAL_MS = 20;
+/** The documented window of a shard on a host's call streams. More calls wait for a further round trip. */
+const CLIENT_WINDOW = { calls: 512, bytes: 4 * 1024 * 1024 };
+
+class Dice {
+  readonly #random: Random;
+
+  constructor(seed: number) {
+    this.#random = seededRandom(seed ^ 0x10ad);
+  }
+
+  any<const T>(...items: readonly T[]): T {
+    return defined(items[this.#random.int(items.length)], "an item");
+  }
+
+  between(least: number, most: number): number {
+    return least + this.#random.next() * (most - least);
+  }
+}
+
+function isWrite(kind: CallKind): boolean {
+  return kind !== "query" && kind !== "read";
+}
+
+function serviceMsOf({ kind, costMs, bytes }: Work, resources: Resources): number {
+  if (!isWrite(kind)) return costMs;
+  const { logBytesPerSecond, linkBytesPerSecond, lmdbBytesPerSecond } = resources;
+  const secondsPerByte = 1 / logBytesPerSecond + 1 / linkBytesPerSecond + 1 / lmdbBytesPerSecond;
+  return costMs + 1_000 * (bytes + ENVELOPE_BYTES) * secondsPerByte;
+}
+
+function withBandwidth(resources: Resources, bottleneck: Bottleneck, bytesPerSecond: number): Resources {
+  if (bottleneck === "application" || bottleneck === "update") return resources;
+  return { ...resources, [`${bottleneck}BytesPerSecond`]: bytesPerSecond };
+}
+
+function kindFor(dice: Dice, bottleneck: Bottleneck): CallKind {
+  if (bottleneck === "application") return dice.any("command", "query", "propose", "read");
+  if (bottleneck === "update") return "propose";
+  return bottleneck === "lmdb" ? "command" : dice.any("command", "propose");
+}
+
+function clientsFor(dice: Dice, kind: CallKind): number {
+  return kind === "propose" || kind === "read" ? dice.any(0, 0, 1, 1, 4, 20) : dice.any(1, 1, 4, 20);
+}
+
+function evenStarts(count: number, fromMs: number, forMs: number): number[] {
+  return Array.from({ length: count }, (_, i) => fromMs + ARRIVAL_MS * Math.floor((i * forMs) / count / ARRIVAL_MS));
+}
+
+function drawWork(dice: Dice, bottleneck: Bottleneck): Work {
+  const kind = kindFor(dice, dice.any(bottleneck, bottleneck, bottleneck, "application"));
+  const isAsync = kind === "propose" && bottleneck === "update";
+  const isCostly = isAsync || bottleneck === "application";
+  const costMs = isCostly ? dice.any(0.01, 0.5, 5, 20, 60, 250, 1_000) : 0.01;
+  // Heartbeats wait behind a large command on a slow link, and the leader would change.
+  const largest = bottleneck === "link" ? 100_000 : kind === "command" ? 1_000_000 : 4_000_000;
+  const bytes = isCostly ? dice.any(0, 0, 0, 300_000) : dice.any(0, 1_000, 8_000, 8_000, 100_000, largest);
+  return { kind, costMs, isAsync, bytes: isWrite(kind) ? bytes : 0 };
+}
+
+function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): Omit<Stream, "timeoutMs"> {
+  const work = drawWork(dice, bottleneck);
+  const serviceMs = serviceMsOf(work, resources);
+  const affordable = Math.min(
+    dice.any(0.25, 0.5, 1) * STREAM_CALLS_MAX,
+    STREAM_BYTES_MAX / work.bytes,
+    dice.between(2_000, 12_000) / serviceMs,
+  );
+  const count = Math.max(2, Math.floor(affordable));
+  const fromMs = dice.any(0, dice.between(0, 4_000));
+  const shape = dice.any("burst", "open loop", "pool");
+  // From light load to a surge that builds a backlog.
+  const forMs = Math.max(2_000, (count * serviceMs) / dice.any(0.3, 0.7, 0.95, 1.5, 3));
+  const atOnce = shape === "pool" ? Math.ceil(count / dice.any(2, 3, 8)) : count;
+  const startsMs = evenStarts(atOnce, fromMs, shape === "open loop" ? forMs : 0);
+  return { ...work, shape, count, startsMs, keys: 256, clients: clientsFor(dice, work.kind) };
+}
+
+/** Flushes only cost throughput if the log's bandwidth is limited. Otherwise they are latency. */
+function batchMsOf({ flushMs, logBytesPerSecond }: Resources): number {
+  return Number.isFinite(logBytesPerSecond) ? flushMs : 0;
+}
+
+function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources): ModelStream {
+  const { kind, bytes, clients, count, keys } = stream;
+  const { flushMs, linkRttMs, clientRttMs } = resources;
+  // A flush may have begun just before the entry arrives.
+  const commitMs = linkRttMs + 2 * flushMs + 10;
+  const windowCalls =
+    clients === 0 ? Number.POSITIVE_INFINITY : Math.min(CLIENT_WINDOW.calls, CLIENT_WINDOW.bytes / bytes);
+  // A cold client first connects, and may ask a follower before the leader.
+  const connectMs = clients === 0 ? 0 : 6 * clientRttMs + linkRttMs;
+  // The commands of an object wait until its earlier ones are committed.
+  const sameObjectMs = kind === "command" && count > keys ? commitMs : 0;
+  const travelMs = (open: number): number =>
+    connectMs +
+    sameObjectMs +
+    commitMs -
+    batchMsOf(resources) +
+    Math.floor(open / windowCalls) * (commitMs + clientRttMs);
+  return { ...stream, serviceMs: serviceMsOf(stream, resources), travelMs };
+}
+
+/** A workload in which both model queues answer every call within 80 % of its timeout. */
+export function drawOrdinary(seed: number): Workload {
+  const dice = new Dice(seed);
+  const bottleneck = dice.any(...BOTTLENECKS);
+  const latencies = {
+    flushMs: dice.any(0, 0, 0, 20, 200, 350),
+    linkRttMs: dice.any(2, 2, 30, 150),
+    clientRttMs: dice.any(0, 0, 60),
+  };
+  const bytesPerSecond = bottleneck === "link" ? 8_000_000 : dice.any(600_000, 2_400_000);
+  const resources = withBandwidth({ ...FAST, ...latencies }, bottleneck, bytesPerSecond);
+  const drawn = Array.from({ length: dice.any(1, 2, 2, 3) }, () => drawStream(dice, bottleneck, resources));
+  const models = drawn.map((stream) => modelOf(stream, resources));
+  const inOrder = longestLatencies(models, "firstComeFirstServed", batchMsOf(resources));
+  const inTurns = longestLatencies(models, "roundRobin", batchMsOf(resources));
+  const streams = drawn.map((stream, i) => {
+    const leastMs = Math.max(inOrder[i] ?? 0, inTurns[i] ?? 0) / ORDINARY_SHARE;
+    return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * dice.any(1, 1, 1, 1, 2))) };
+  });
+  return { bottleneck, resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false), streams };
+}
+
+export interface OverloadShape {
+  readonly bottleneck: Bottleneck;
+  readonly kind: CallKind;
+  readonly clients: number;
+  readonly shards: number;
+  readonly factor: number;
+  readonly timeoutMs: number;
+  readonly flushMs: number;
+}
+
+/** An open loop beyond the capacity of one resource. `given` replaces what the seed would draw. */
+export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): Overload {
+  const dice = new Dice(seed);
+  const { bottleneck = dice.any(...BOTTLENECKS) } = given;
+  const { kind = kindFor(dice, bottleneck), factor = dice.any(1.5, 3, 3, 3, 6) } = given;
+  // Only all shards of a host share its log. Further shards would add to the capacity of the other resources.
+  const { clients = clientsFor(dice, kind), shards = bottleneck === "log" ? dice.any(1, 3) : 1 } = given;
+  const { timeoutMs = dice.any(2_000, 2_000, 4_000, 10_000), flushMs = dice.any(0, 0, 5) } = given;
+  const seconds = ((PHASES.onset + PHASES.lasting) * timeoutMs) / 1_000;
+  const capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor;
+  const isCostly = bottleneck === "application" || bottleneck === "update";
+  const bytes = isCostly ? 0 : dice.any(4_000, 12_000);
+  const bytesPerSecond = Math.round(capacity * (bytes + ENVELOPE_BYTES));
+  // Remote clients spread their reads over all three replicas.
+  const servers = kind === "read" && clients > 0 ? 3 : 1;
+  const costMs = isCostly ? Math.round((100_000 * servers) / capacity) / 100 : 0.01;
+  const startsMs = [
+    ...evenStarts(Math.ceil((capacity * PHASES.calmMs) / 2_000), 0, PHASES.calmMs),
+    ...evenStarts(Math.round(factor * capacity * seconds), PHASES.calmMs, 1_000 * seconds),
+  ];
+  const work = { kind, costMs, bytes, isAsync: bottleneck === "update" };
+  // Commands of one object that wait together are written as one, which would raise the capacity.
+  const keys = isCostly ? 256 : Math.ceil((2 * factor * capacity * timeoutMs) / 1_000);
+  const stream: Stream = { ...work, shape: "open loop", count: startsMs.length, startsMs, keys, timeoutMs, clients };
+  const resources = withBandwidth({ ...FAST, flushMs }, bottleneck, bytesPerSecond);
+  return { bottleneck, resources, shards, isWarm: false, streams: [stream], capacity, factor };
+}
+
+export function describeWorkload({ bottleneck, resources, shards, isWarm, streams }: Workload): string {
+  const limits = Object.entries(resources).filter(([name, value]) => value !== FAST[name as keyof Resources]);
+  const setting = [bottleneck, ...limits.map((limit) => limit.join(" ")), `${shards} shards`, isWarm ? "warm" : "cold"];
+  const parts = streams.map(({ shape, count, startsMs, kind, costMs, isAsync, bytes, clients, timeoutMs }) => {
+    const when = `${startsMs.length} from ${Math.round(startsMs[0] ?? 0)} to ${Math.round(startsMs.at(-1) ?? 0)} ms`;
+    const work = `${costMs} ms${isAsync ? " async" : ""}, ${bytes} B`;
+    return `${shape} (${when}) of ${count} × ${kind} (${work}), ${clients} clients, timeout ${timeoutMs} ms`;
+  });
+  return `${setting.join(", ")}: ${parts.join(" + ")}`;
+}
