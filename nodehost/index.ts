@@ -1,5 +1,6 @@
 /** Public API of the library: `import { NodeHost } from "drumline"`. */
 
+export type { NatsAccess } from "../shared/bus/nats-access.js";
 export type { Env, Logger, Metrics } from "../shared/env/env.js";
 export {
   ERROR_CODES,

@@ -2,7 +2,7 @@
  * The connection between a host and its masters: the caller's own client, or one on the message bus, with signatures if
  * the host has a certificate.
  */
-import { createNatsBus, signedBus } from "../../shared/bus/index.js";
+import { connectNats, signedBus } from "../../shared/bus/index.js";
 import type { Bus } from "../../shared/bus/port.js";
 import type { Env } from "../../shared/env/env.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -35,7 +35,8 @@ export function connectMasters(link: MasterLink, { env, name, mutualTls }: Maste
     const create = (host: MasterClientHost): IMasterClient => client.call(link, host);
     return { url, createClient: create, createAsker: create, close: async () => {} };
   }
-  const plain = isBus(nats) ? nats : createNatsBus({ servers, env, name });
+  const settings = { ...link, tlsCert: mutualTls?.certFile, tlsKey: mutualTls?.keyFile };
+  const plain = isBus(nats) ? nats : connectNats(settings, { servers, env, name });
   const bus = signedBus(plain, { mutualTls, signatures, env });
   return {
     url,

@@ -56,6 +56,14 @@ const MASTER_OPTIONS: Names<MasterLink> = {
   reportIntervalMs: true,
   peerSilenceMs: true,
   controlSignatures: true,
+  natsUser: true,
+  natsPassword: true,
+  natsToken: true,
+  natsCreds: true,
+  natsNkey: true,
+  natsCa: true,
+  natsInboxPrefix: true,
+  natsTlsFirst: true,
 };
 const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true, api: true };
 
@@ -203,6 +211,7 @@ function checkMaster(master: MasterLink, isSigning: boolean): void {
     bad("master.controlSignatures", controlSignatures, "accept or require");
   }
   if (controlSignatures === "require" && !isSigning) bad("mutualTls", undefined, "certificates to verify signatures");
+  checkNatsAccess(given);
   for (const [name, value] of [
     ["reportIntervalMs", reportIntervalMs],
     ["peerSilenceMs", peerSilenceMs],
@@ -211,6 +220,25 @@ function checkMaster(master: MasterLink, isSigning: boolean): void {
       bad(`master.${name}`, value, "more than 0 milliseconds");
     }
   }
+}
+
+function checkNatsAccess(given: { [K in keyof MasterLink]: unknown }): void {
+  for (const name of ["natsUser", "natsCreds", "natsNkey", "natsCa", "natsInboxPrefix"] as const) {
+    if (given[name] !== undefined && !isName(given[name])) bad(`master.${name}`, given[name], "a non-empty string");
+  }
+  for (const name of ["natsPassword", "natsToken"] as const) {
+    // The message must not show the value, which is a secret.
+    if (given[name] !== undefined && !isName(given[name]))
+      throw invalidConfig(`master.${name} must be a non-empty string`);
+  }
+  const { natsUser, natsPassword, natsToken, natsCreds, natsNkey, natsTlsFirst = false } = given;
+  if ((natsUser === undefined) !== (natsPassword === undefined)) {
+    throw invalidConfig("master.natsUser and natsPassword must be used together: give both or none");
+  }
+  if ([natsUser, natsToken, natsCreds, natsNkey].filter((value) => value !== undefined).length > 1) {
+    throw invalidConfig("master.natsUser, natsToken, natsCreds and natsNkey are mutually exclusive: give one");
+  }
+  if (typeof natsTlsFirst !== "boolean") bad("master.natsTlsFirst", natsTlsFirst, "true or false");
 }
 
 function isObject(value: unknown): value is object {

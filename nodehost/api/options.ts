@@ -1,6 +1,7 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
 
 import type { ApiNetwork } from "../../shared/access/port.js";
+import type { NatsAccess } from "../../shared/bus/nats-access.js";
 import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -112,8 +113,8 @@ export interface HostLimits {
   readonly snapshotReceiveBytesPerSecond?: number;
 }
 
-/** How a host connects to its masters. */
-export interface MasterLink {
+/** How a host connects to its masters. The options for credentials and TLS apply if `nats` names servers. */
+export interface MasterLink extends NatsAccess {
   /**
    * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any text: the
    * host does not connect to it, and passes it to the client's methods as `url`. There is no default.

@@ -43,6 +43,18 @@ test("a host is ready when its replica has applied what it missed, and stays rea
   await cluster.close();
 });
 
+test("an embedded host says why it is not ready, until it has caught up and again when it closes", async () => {
+  const cluster = await openThree();
+  cluster.crash(0);
+  const host = await cluster.world.until(cluster.openHost(0));
+  assert.match(host.whyNotReady(), /^shard 1 replica 1 is /);
+  await cluster.world.when("it is ready", () => host.whyNotReady() === "");
+  const closing = host.close();
+  assert.equal(host.whyNotReady(), "the host is closed");
+  await cluster.world.until(closing);
+  await cluster.close();
+});
+
 test("a host does not wait for a shard without a leader, but first looks for one", async () => {
   const cluster = await openThree();
   cluster.crash(1);

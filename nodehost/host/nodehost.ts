@@ -27,6 +27,7 @@ import { type Services, startServices } from "./services.js";
 export class NodeHost extends HostCalls implements AsyncDisposable {
   #services: Services | undefined;
   #closing: Promise<void> | undefined;
+  #readiness: Readiness | undefined;
 
   private constructor(parts: Parts, options: NodeHostOptions) {
     super(parts, options);
@@ -108,6 +109,20 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /** @internal */
   protected prepareApp(app: App | undefined): void {
     lendMachineCode(app, machineCode);
+  }
+
+  /**
+   * The check behind `/readyz` of `drumline nodehost`. Returns "" if the host is ready, so that a rolling restart may
+   * stop the next one: every replica with data here runs and has caught up once. Otherwise it returns one line for each
+   * reason. The host begins to check at the first call, so poll it. A host that was ready stays ready until it closes,
+   * or until its data directory is refused.
+   */
+  whyNotReady(): string {
+    const { closed, refusal } = this.parts.engine;
+    if (closed || this.#closing !== undefined) return "the host is closed";
+    if (refusal !== undefined) return `${refusal.code}: ${refusal.detail}`;
+    this.#readiness ??= this.watchReadiness();
+    return this.#readiness.why;
   }
 
   /** Reports to the masters now, and not only when the interval has passed. @internal */

@@ -1,4 +1,5 @@
 /** Exports of this folder: the control channel with its implementations, and subject names. */
+export { connectNats, type NatsAccess, natsAccess } from "./nats-access.js";
 export { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 export type { Bus } from "./port.js";
 export { publicServer } from "./server-address.js";

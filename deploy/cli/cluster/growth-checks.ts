@@ -2,7 +2,9 @@
  * What `drumline cluster grow` finds out on the first machine, before the step that has no way back. What `serve` would
  * refuse on any day is refused. Names and ports may still change before the start, so their problems are doubts.
  */
+
 import { checkSchedules } from "../../../master/loop/index.js";
+import { natsAccess } from "../../../shared/bus/index.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -11,7 +13,6 @@ import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { openCertificates } from "../../../shared/tls/index.js";
 import { securityOf } from "../../server/settings.js";
 import { hiddenLoopback, loopbackText, type Resolve } from "../process/own-name.js";
-import { natsAccess } from "../process/process-setup.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 import { machineOf, NATS_OFFSETS } from "./machines.js";
 import { checkNatsServer } from "./nats-server.js";

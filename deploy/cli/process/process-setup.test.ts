@@ -8,10 +8,11 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { credsAuthenticator } from "nats";
 import { Access } from "../../../shared/access/index.js";
+import { natsAccess } from "../../../shared/bus/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { busOf, natsAccess, openAddresses } from "./process-setup.js";
+import { busOf, openAddresses } from "./process-setup.js";
 
 const directory = mkdtempSync(join(tmpdir(), "drumline-setup-"));
 after(() => rmSync(directory, { recursive: true }));

@@ -1,0 +1,106 @@
+/** Turns the NATS settings of a command or of an embedded host into a connection: reads and checks their files. */
+import { readFileSync } from "node:fs";
+import { errorText, OpError } from "../errors.js";
+import { decodeText } from "../input/input-text.js";
+import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
+import type { Bus } from "./port.js";
+
+/** Credentials and TLS for the NATS servers. They mean the same as the settings of `drumline nodehost`. */
+export interface NatsAccess {
+  /** NATS user. */
+  readonly natsUser?: string | undefined;
+  /** Password of `natsUser`. */
+  readonly natsPassword?: string | undefined;
+  /** NATS token. */
+  readonly natsToken?: string | undefined;
+  /** Path of a creds file. It is read again for each connection. */
+  readonly natsCreds?: string | undefined;
+  /** Path of a file with an nkey seed. It is read again for each connection. */
+  readonly natsNkey?: string | undefined;
+  /**
+   * Path of the CA certificate of the NATS servers. It enables TLS. A server that asks for a client certificate is
+   * shown that of `mutualTls`.
+   */
+  readonly natsCa?: string | undefined;
+  /** Prefix of the reply subjects. `_INBOX.NAME` keeps replies private from other NATS users. Default `_INBOX`. */
+  readonly natsInboxPrefix?: string | undefined;
+  /** Whether the servers expect TLS from the first byte (`handshake_first`). Default false. */
+  readonly natsTlsFirst?: boolean | undefined;
+}
+
+interface NatsSettings extends NatsAccess {
+  /** The certificate of this process, and its key. */
+  readonly tlsCert?: string | undefined;
+  readonly tlsKey?: string | undefined;
+}
+
+/**
+ * Connects in the background and retries forever, each time with the current content of the credential files. Throws
+ * DL_ERR_INVALID_CONFIG if a file cannot be used at the start.
+ */
+export function connectNats(
+  settings: NatsSettings,
+  options: Pick<NatsBusOptions, "servers" | "findServers" | "env" | "name">,
+): Bus {
+  let access = natsAccess(settings);
+  const renewSecrets = (): typeof access => {
+    try {
+      access = natsAccess(settings);
+    } catch (error) {
+      // The file may be in the middle of its renewal, and its last content may still be valid.
+      const { logger } = options.env;
+      logger.debug({ error: errorText(error) }, "connecting to the message bus with the previous credentials");
+    }
+    return access;
+  };
+  return createNatsBus({ ...options, ...access, renewSecrets });
+}
+
+/** Throws DL_ERR_INVALID_CONFIG, which names the file and its expected content. */
+export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "servers" | "env" | "name"> {
+  const {
+    natsUser,
+    natsPassword,
+    natsToken,
+    natsCreds,
+    natsNkey,
+    natsCa,
+    natsInboxPrefix,
+    natsTlsFirst = false,
+  } = settings;
+  // Only checked here, because the NATS client reads the CA file itself, for every connection.
+  if (natsCa !== undefined) partOf("natsCa", natsCa, /-----BEGIN [A-Z ]*CERTIFICATE-----/, "PEM certificates");
+  const { tlsCert: certFile, tlsKey: keyFile } = settings;
+  // It is shown only to servers that ask for a certificate.
+  const own = certFile === undefined || keyFile === undefined ? {} : { certFile, keyFile };
+  const tls = { ...(natsCa === undefined ? {} : { caFile: natsCa, ...own }), handshakeFirst: natsTlsFirst };
+  return {
+    ...(natsInboxPrefix === undefined ? {} : { inboxPrefix: natsInboxPrefix }),
+    ...(natsUser === undefined ? {} : { user: natsUser }),
+    ...(natsPassword === undefined ? {} : { pass: natsPassword }),
+    ...(natsToken === undefined ? {} : { token: natsToken }),
+    ...(natsCreds === undefined
+      ? {}
+      : { creds: partOf("natsCreds", natsCreds, CREDENTIALS, "what `nsc generate creds` writes") }),
+    ...(natsNkey === undefined ? {} : { nkeySeed: partOf("natsNkey", natsNkey, SEED, "a line with a seed (SU…)") }),
+    ...(natsCa === undefined && !natsTlsFirst ? {} : { tls }),
+  };
+}
+
+/** The seed is on a separate line. Comments and PEM-like frames may surround it. */
+const SEED = /(?<=^[ \t]*)S[A-Z2-7]{57}(?=[ \t]*$)/m;
+/** Two framed values, the JWT and the seed. The NATS client requires \n as line ending. */
+const CREDENTIALS = /^(?:.*?---\n[^\n]+\n\s*---){2}.*$/s;
+
+/** The part of the file that matches. Errors never quote the file, as it contains secrets. */
+function partOf(key: string, path: string, part: RegExp, expected: string): string {
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(path);
+  } catch (error) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${key} ${path} cannot be read (${errorText(error)})`);
+  }
+  const [found] = part.exec(decodeText(bytes, `${key} ${path}`)) ?? [];
+  if (found === undefined) throw new OpError("DL_ERR_INVALID_CONFIG", `${key} ${path} does not hold ${expected}`);
+  return found;
+}
