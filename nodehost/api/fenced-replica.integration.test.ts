@@ -4,10 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../shared/env/env.js";
 import { MessageType } from "../../shared/raft/message.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import type { HostListeners } from "../index.js";
+import { type HostListeners, NodeHost } from "../index.js";
 
 const T = 500;
 
@@ -50,6 +51,24 @@ test("a replica that learned late of its removal is refused after a restart, rep
   await world.until(host.removeData(SHARD, victim + 1));
   assert.equal(faultOf(cluster, victim), undefined);
   assert.equal(host.hasNodeInfo(SHARD, victim + 1), false);
+  await cluster.close();
+});
+
+test("a host that restarts with the data of a former member logs that, and no error", async () => {
+  const { cluster, at, victim } = await opened();
+  await cluster.world.until(cluster.host(at).syncRequestDeleteReplica(SHARD, victim + 1, 0));
+  await cluster.world.run(12 * T);
+  cluster.crash(victim);
+  const lines: string[] = [];
+  const log = (level: string) => (_: object, message: string) => void lines.push(`${level} ${message}`);
+  const logger = { ...silentLogger, info: log("info"), warn: log("warn"), error: log("error") };
+  const process = cluster.newProcess(cluster.machine(victim));
+  const host = await cluster.world.until(NodeHost.open({ ...process, env: { ...process.env, logger }, apps: [KV] }));
+  assert.deepEqual(
+    lines.filter((line) => /replica|^error/.test(line)),
+    ["info the replica is no longer a member: removeData deletes its data"],
+  );
+  await cluster.world.until(host.close());
   await cluster.close();
 });
 

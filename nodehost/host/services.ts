@@ -75,7 +75,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const { host, env, files } = context;
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
-  const startFailures = await context.engine.whileOpening(() => restartAll(host, apps, env));
+  const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
   const disk = new FullestDisk(files, options);
@@ -136,7 +136,8 @@ function appsByName(given: readonly App[]): Map<string, App> {
 }
 
 /** A replica that cannot start is logged and skipped, so that the others run. */
-async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<Map<ShardId, string>> {
+async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, App>): Promise<Map<ShardId, string>> {
+  const { host, env, logDb } = context;
   const failures = new Map<ShardId, string>();
   if (apps.size === 0) return failures;
   const byShard = new Map<ShardId, ReplicaId[]>();
@@ -149,8 +150,15 @@ async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: 
         try {
           await host.restartReplica(shardId, replicaId, apps);
         } catch (error) {
-          env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
-          failures.set(shardId, errorText(error));
+          // The start of a former member is attempted all the same: its failure reports the data to the masters.
+          const fence = logDb.state({ shardId, replicaId })?.fence;
+          if (fence === undefined) {
+            env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
+            failures.set(shardId, errorText(error));
+          } else {
+            const next = host.options.master === undefined ? "removeData deletes" : "the masters will delete";
+            env.logger.info({ shardId, replicaId, fence }, `the replica is no longer a member: ${next} its data`);
+          }
         }
       }
     }
