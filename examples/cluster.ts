@@ -26,7 +26,7 @@ export async function openCluster(): Promise<Cluster> {
     hosts,
     members: new Map(hosts.map((host, i) => [i + 1, host.raftAddress] as const)),
     startEverywhere: async (start) => {
-      // All at once: at its first start a member asks the others whether it was a member before.
+      // Start them concurrently: at its first start, a member asks the others whether it was a member before.
       await Promise.all(hosts.map((host, i) => start(host, i + 1)));
     },
     close: async () => {

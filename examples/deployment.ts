@@ -1,7 +1,7 @@
 /**
  * Starts a small deployment for client examples: a broker, one master and four hosts. Each is a process started by the
- * `drumline` command, as under "Masters, hosts and a repair" in README.md. They end with `close`, and also when this
- * process ends. A production deployment has three masters and NATS.
+ * `drumline` command, as under "Masters, hosts and a repair" in README.md. They stop on `close`, and also when this
+ * process exits. A production deployment has three masters and NATS.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -53,7 +53,10 @@ export interface Page {
   /** HTML that says what to try. */
   readonly hint: string;
   readonly body: string;
-  /** It can use `drumline`, `isRefusal`, `show(error)`, and each element by its id. Without it nothing connects. */
+  /**
+   * The script can use `drumline`, `isRefusal`, `show(error)`, and each element by its id. A page without a script does
+   * not connect.
+   */
   readonly script?: string;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A rate limiter that all servers of an application share. Each user has an object of their own, which goes on when a
- * host is killed. `npm run example rate-limiter`
+ * A rate limiter that all servers of an application share. Each user has an object of their own, which keeps working
+ * when a host is killed. `npm run example rate-limiter`
  */
 import { isRefusal } from "drumline/objects";
 import { withObjects } from "./deployment.js";

@@ -5,7 +5,7 @@ import { Schedule } from "./schedule.js";
 await withObjects("schedule", async (drumline, deployment) => {
   await drumline.object(Schedule, "report").start("* * * * * *");
   const times: number[] = [];
-  // Jobs run side by side, so a later one may end first.
+  // Jobs run concurrently, so a later one may finish first.
   const isComplete = (): boolean => times.every((time, i) => time - 1000 * i === times[0]);
   for await (const { value } of drumline.follow(Schedule, "report", "runs")) {
     console.log(value.report);

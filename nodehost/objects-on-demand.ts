@@ -1,6 +1,6 @@
 /**
- * The functions of `drumline/objects` that need much code. A module that only defines objects loads none of it, and a
- * client no part of a host. So this file imports next to nothing but types.
+ * The functions of `drumline/objects` that load their large implementations on demand. A module that only defines
+ * objects loads none of that code, and a client loads no host code. So this file imports almost nothing but types.
  */
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";

@@ -1,4 +1,6 @@
-/** The web server of the agent. Its page asks and follows the conversation, which is named after the user. */
+/**
+ * The web server of the agent. Its page sends questions and follows the conversation, which is named after the user.
+ */
 import { createServer, type Server } from "node:http";
 import type { ObjectClient } from "drumline/objects";
 import { Conversation } from "./objects.js";

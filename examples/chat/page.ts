@@ -1,4 +1,6 @@
-/** The pages of the chat. `/?room=NAME` chooses the room. `append` and `textContent` never take a text for HTML. */
+/**
+ * The pages of the chat. `/?room=NAME` chooses the room. `append` and `textContent` never interpret a string as HTML.
+ */
 import { htmlOf } from "../layout.js";
 
 /** `problem` is HTML. */

@@ -1,4 +1,7 @@
-/** The web server of the shop. Its routes change things, and pages only watch. A real one puts its login before both. */
+/**
+ * The web server of the shop. Its routes make changes, and browser clients only watch. A real server requires a login
+ * for both.
+ */
 import { randomUUID } from "node:crypto";
 import { createServer, type IncomingMessage, type Server } from "node:http";
 import { json } from "node:stream/consumers";

@@ -1,8 +1,8 @@
 /**
  * AskHost: says which replicas this host runs, or asks another host on behalf of a master that cannot reach it.
  *
- * Invariants: the caller names a host, never an address; only hosts that the masters have published are asked. A question
- * is passed on once. At most one question to each host is open, however many callers wait for it.
+ * Invariants: the caller names a host, never an address; only hosts that the masters have published are asked. A
+ * request is forwarded only once. At most one request to each host is in flight, however many callers wait for it.
  */
 import { Access } from "../../shared/access/index.js";
 import { askHost } from "../../shared/client/port.js";

@@ -151,7 +151,7 @@ export class DataCalls {
 
   #lookUp(shardId: number, query: Uint8Array, deadlineMs: number, { bytes, signal }: CallLimit): unknown {
     const host = this.#host;
-    // Most queries wait neither for memory nor for their turn, and are spared the promises of the queue.
+    // Most queries wait neither for memory nor for their turn, so they skip the queue and its promises.
     if (bytes.nextTurn === undefined && host.mayLookUpNow(shardId))
       return bytes.lookUp(() => host.staleRead(shardId, query));
     return host.lookupInTurn(shardId, query, { deadlineMs, signal }, (find) => bytes.lookUp(find));

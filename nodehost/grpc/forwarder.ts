@@ -2,14 +2,15 @@
  * Forwards proposals, reads and sessions of shards without a replica on this host to a host that has one, so that
  * clients need no routing. The registry of the masters says which hosts these are. Without it, the caller gets the
  * refusal of this host. Calls of objects go to the one host that the caller names, because the caller counts the hosts
- * that a command may have ended.
+ * that a command may have crashed.
  *
  * Invariants:
  * - A call is forwarded by one host only: a forwarded call carries a mark, and is never forwarded again.
- * - A caller gains no rights. Forwarded calls show the certificate of this host, which may make all calls. So only
- *   calls for the role "data" are forwarded, after this host has found that the caller has that role. Calls and
- *   watches of objects also carry the caller's name and role, which the other host believes because this is a host.
- * - A write goes on to the next host only if it certainly had no effect.
+ * - A caller gains no rights. Forwarded calls present the certificate of this host, which may make all calls. So only
+ *   calls for the role "data" are forwarded, after this host has checked that the caller has that role. Calls and
+ *   watches of objects also carry the caller's name and role, which the other host trusts because they come from a
+ *   host.
+ * - A write is retried on the next host only if it certainly had no effect.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -38,7 +39,7 @@ export const FORWARDED = "drumline-forwarded";
 /** Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither. */
 export const FOR_CALLER = "drumline-for-caller";
 
-/** Time for reaching the host that a caller names. That host may be dead, and the caller has others to ask. */
+/** Timeout for connecting to the host that a caller names. That host may be dead, and the caller has others to try. */
 const REACH_MS = 500;
 
 export interface ForwarderOptions {
@@ -68,7 +69,7 @@ export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
   readonly #order: HostOrder;
-  /** By the metadata of a caller's stream or watch, and by address. Their streams end by themselves when idle. */
+  /** Keyed by the metadata of a caller's stream or watch, then by address. The links' streams close when idle. */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
   #access: Access | undefined;
@@ -83,7 +84,7 @@ export class Forwarder {
   }
 
   /**
-   * Makes `call` on one host of the shard after the other, the leader's first, until one of them accepts it.
+   * Tries `call` on each host of the shard in turn, starting with the leader's, until one of them accepts it.
    * `timeoutMs` is the time that is left. Rethrows the refusal if another host would refuse the call, too, or if none
    * is known.
    */
@@ -137,9 +138,9 @@ export class Forwarder {
       throw new OpError("DL_ERR_INVALID_OPERATION", "the call was already forwarded, and cannot be forwarded again");
     const shardId = request.shardId ?? 0;
     const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
-    // The margin lets this host name a silent one before the caller gives up.
+    // The margin lets this host report that the target is silent before the caller times out.
     const endMs = now() + givenMs - Math.min(GRACE_MS, givenMs / 2);
-    // Only the registry says where this host's certificate is shown, never the caller.
+    // This host presents its certificate only to addresses from the registry, never to one that the caller chooses.
     const target = (await registry.hostsOf(shardId)).find(({ apiAddress }) => apiAddress === address);
     if (target === undefined)
       throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no replica of shard ${shardId} is known at ${address}`);
@@ -165,7 +166,7 @@ export class Forwarder {
     }
   }
 
-  /** The link on which calls have the name and role of the caller whose own call has `metadata`. */
+  /** Returns a link whose calls carry the name and role of the caller that sent `metadata`. */
   forCaller(address: string, metadata: Metadata): HostLink {
     const links = this.#callerLinks.get(metadata) ?? new Map<string, HostLink>();
     this.#callerLinks.set(metadata, links);
@@ -204,7 +205,7 @@ export class Forwarder {
   }
 }
 
-/** True if the replica on this host, or its absence, is the reason, and repeating the call here would not help. */
+/** True if the refusal is caused by the local replica, or by its absence, and a retry here would not help. */
 function isOfThisReplica(refusal: unknown): boolean {
   if (!isOpError(refusal) || !canRetryOnAnotherHost(refusal)) return false;
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";

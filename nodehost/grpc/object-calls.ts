@@ -94,7 +94,7 @@ export class ObjectService {
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
     demandRoleFor(request, metadata);
-    // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
+    // A backup must distinguish a shard of another app from one that is not ready, even on a host without objects.
     if (operation?.checksApp) demandObjects(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
@@ -165,7 +165,8 @@ export class ObjectService {
   }
 
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
-    // A host before 0.4 does not say for whom it forwards, and with its certificate a query could name any caller.
+    // A host before 0.4 does not say on whose behalf it forwards, and with its certificate a query could name any
+    // caller.
     if (metadata.get(FORWARDED).length > 0 && metadata.get(FOR_CALLER).length === 0) {
       throw new OpError(
         "DL_ERR_SHARD_NOT_READY",

@@ -27,7 +27,7 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   // Writes to any path on the host's machine that the caller chooses.
   requestSnapshot: "admin",
   exportPinned: "admin",
-  // Ends the pin of a backup that is in progress.
+  // Releases the pinned state of a backup that is in progress.
   pinState: "admin",
   // These read or replace the whole state of a shard.
   streamExport: "admin",

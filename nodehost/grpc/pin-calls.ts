@@ -1,9 +1,9 @@
 /**
- * The calls with which masters back up the shards of a keyspace at one moment: PinState keeps the state of a replica,
- * and later ExportPinned writes it, or StreamExport sends it.
+ * The calls with which masters back up the shards of a keyspace at one point in time: PinState pins the state of a
+ * replica, and later ExportPinned writes it, or StreamExport sends it.
  *
- * Invariant: a pin ends with its call, so a master that dies leaves none behind. The next pin of the shard ends it too,
- * because a master that is frozen or cut off keeps its call open.
+ * Invariant: a pin is released when its call ends, so a master that dies leaves none behind. The next pin of the shard
+ * also releases it, because a master that is frozen or cut off keeps its call open.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";

@@ -131,8 +131,8 @@ export class RoutedCalls {
 }
 
 /**
- * Passes on the newest reply of another host, and counts it while it waits for a slow reader. The generators on the way
- * keep the last reply while they wait, so its data is taken out of it.
+ * Relays the newest reply of another host, and counts the reply's memory while it waits for a slow reader. The
+ * generators in between hold on to the last reply while they wait, so its data is cleared after delivery.
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: CallLimit): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();

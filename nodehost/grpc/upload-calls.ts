@@ -1,8 +1,9 @@
 /**
- * The calls with which a restore brings an export to this host, and starts the first replica of a copy from it.
+ * The calls with which a restore brings an export to this host, and starts the first replica of a restored shard from
+ * it.
  *
  * Invariant: a replica id starts from an export once. Only the data set that the masters chose may import it, and not
- * after its data was removed, because the replica would be the only voter of a shard that has gone on without it.
+ * after its data was removed, because the replica would be the only voter of a shard that has continued without it.
  */
 import { OpError } from "../../shared/errors.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";

@@ -7,18 +7,18 @@ import { instanceAddress, instanceDirectory, instanceLabels, refuseFewer } from 
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";
 
-/** The instance that a process runs, as `start` of the module gets it; see `startInstances`. */
+/** The instance that a process runs. It is passed to the module's `start` function; see `startInstances`. */
 export interface Instance {
-  /** Number of this instance, from 1 on. */
+  /** Number of this instance, starting at 1. */
   readonly number: number;
   /** Number of instances on this machine. */
   readonly count: number;
   /**
-   * Opens the NodeHost of this instance. `options` are those of the first one. Each further one gets directories of
-   * its own below `instances` in `dataDir` and `walDir`, and ports that are 10 higher than those of the one before. All
-   * get the label `machine`, unless they have one: the host name in `raftAddress`. A label `name` is numbered. Rejects
-   * as `NodeHost.open` does, and with DL_ERR_INVALID_CONFIG if `options` have a `hostId` or if further instances have
-   * data in `dataDir`.
+   * Opens the NodeHost of this instance. `options` are those of the first instance. Each further instance gets
+   * directories of its own below `instances` in `dataDir` and `walDir`, and ports that are 10 higher than those of the
+   * previous instance. The label `machine` defaults to the host name in `raftAddress`. A label `name` is numbered.
+   * Rejects as `NodeHost.open` does, and with DL_ERR_INVALID_CONFIG if `options` have a `hostId` or if further
+   * instances have data in `dataDir`.
    */
   openHost(options: NodeHostOptions): Promise<NodeHost>;
 }

@@ -1,6 +1,6 @@
 /**
- * The process of one instance: loads the module of the application, and calls its `start`. The end of the parent's IPC
- * channel or a signal stops it in order; a second signal ends it at once.
+ * The process of one instance: loads the module of the application, and calls its `start`. The process shuts down
+ * gracefully on a signal, or when the parent's IPC channel closes. On a second signal it exits immediately.
  */
 import { errorText, OpError } from "../../shared/errors.js";
 import { awaitParent } from "../../shared/instances/index.js";

@@ -4,10 +4,10 @@
 /** Yields after each step, which should take a millisecond at most. Other events may happen at any `yield`. */
 export type Sliced<T> = Generator<void, T, undefined>;
 
-/** For asynchronous work: resolves when its next step may run; undefined if that may run at once. */
+/** For asynchronous work: resolves when its next step may run; undefined if that may run immediately. */
 export type NextStep = () => Promise<void> | undefined;
 
-/** The method of a state machine of Drumline that takes the place of a `getHash` which reads the whole state. */
+/** A method that Drumline's own state machines offer instead of a `getHash` that reads the whole state in one step. */
 export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
 
 export interface HashedInSteps {

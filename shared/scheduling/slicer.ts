@@ -10,7 +10,7 @@
  * Application code that callers wait for is part of the rounds, and has its own budget in each (`calls`).
  *
  * Invariants:
- * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair ends.
+ * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair finishes.
  * - Raft comes before the shares. No heartbeat is sent or answered during a slice, so a slice and a round together stay
  *   within `silenceMaxMs`, which follows from the shortest election timeout.
  */
@@ -26,17 +26,22 @@ export type Priority = "urgent" | "background";
 const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.2 };
 /** The shortest slice, and the shortest time that timers can wait. */
 const LEAST_MS = 1;
-/** The part of `silenceMaxMs` that a slice may take even if the rounds leave no time, so that the work goes on. */
+/**
+ * The fraction of `silenceMaxMs` that a slice may take even if the rounds leave no time, so that the work makes
+ * progress.
+ */
 const ALWAYS = 1 / 32;
 /** The weight of a new round in the mean, and the part of the longest round that is remembered after each slice. */
 const ROUNDS = { weight: 0.25, kept: 0.95 };
-/** Older rounds say nothing about the present load. */
+/** Older rounds say nothing about the current load. */
 const FORGET_MS = 1_000;
 /** A pause lasts at most this many rounds, so a process that is hardly busy hardly pauses. */
 const PAUSE_ROUNDS = 8;
 /** The number of waiting jobs that one slice can resume, if they end quickly. */
 const JOBS_MAX = 32;
-/** Simulated time stands still during a slice. It then ends after this many steps, so that other events interleave. */
+/**
+ * Simulated time does not advance during a slice. It then ends after this many steps, so that other events interleave.
+ */
 const SIMULATED_STEPS = 6;
 
 export class Slicer {
@@ -48,7 +53,7 @@ export class Slicer {
   #state: "idle" | "active" | "stopped" = "idle";
   #pause: TimerHandle | undefined;
   #slice: { readonly priority: Priority; readonly beganMs: number; readonly endMs: number; steps: number } | undefined;
-  /** The last slice, until the round after it is measured. */
+  /** The duration of the last slice, kept until the round after it is measured. */
   #lastMs: number | undefined;
   #endedMs = 0;
   #meanRoundMs = 0;
@@ -71,7 +76,7 @@ export class Slicer {
     this.#silenceMaxMs = Math.min(this.#silenceMaxMs, silenceMaxMs);
   }
 
-  /** Await it before each step. Undefined if the present slice has time left. */
+  /** Await it before each step. Undefined if the current slice has time left. */
   nextStep(priority: Priority): Promise<void> | undefined {
     if (this.#state === "stopped" || this.#hasTime()) return undefined;
     if (this.#state === "idle" && this.#env.now() - this.#endedMs > FORGET_MS) {
@@ -84,7 +89,7 @@ export class Slicer {
     });
   }
 
-  /** Runs a computation to its end. Its first step runs at once, so that it sees the state that its caller sees. */
+  /** Runs a computation to its end. Its first step runs immediately, so that it sees the state that its caller sees. */
   async run<T>(work: Sliced<T>, priority: Priority): Promise<T> {
     for (;;) {
       const step = work.next();
@@ -108,7 +113,10 @@ export class Slicer {
     }
   }
 
-  /** Lets all work run at once. A host that closes waits for it, and the timer of a pause keeps no process alive. */
+  /**
+   * Lets all work run without pauses. A closing host waits for that work, and the timer of a pause would not keep the
+   * process alive.
+   */
   stop(): void {
     this.#state = "stopped";
     this.#pause?.cancel();

@@ -1,5 +1,6 @@
 /**
- * The one path of a call, from gRPC, HTTP, a page, an effect or the embedded host. A single call is a batch of one.
+ * The path that every call takes, whether it comes from gRPC, HTTP, a browser client, an effect or the embedded host. A
+ * single call is a batch of one.
  *
  *   #enter     asks the gate: the batch runs, waits for the end of a split, or goes to the shard's children
  *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
@@ -8,9 +9,9 @@
  *
  * `authorize`, commands and queries are application code, so each runs in the slices of its own queue (shard-queue.ts).
  *
- * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits for another
- * call of the batch. A call that need not wait costs no promise of its own. What waits has a method of its
- * own, because V8 allocates the variables of a closure even if its branch is not taken.
+ * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits
+ * for another call of the batch. A call that need not wait costs no promise of its own. Each code path that waits is a
+ * separate method, because V8 allocates the variables of a closure even if its branch is not taken.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -40,7 +41,9 @@ import type { Reads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
 
-/** A second round follows only a change of the caller's right, so this many mean that `authorize` is erratic. */
+/**
+ * A command runs again only if the caller's rights have changed, so this many rounds mean that `authorize` is erratic.
+ */
 const ROUNDS_MAX = 10;
 
 type Batch = Omit<CallBatch, "shardId" | "timeoutMs">;
@@ -135,9 +138,9 @@ export class Calls {
 
   #enter(batch: Batch, options: CallOptions): void {
     const operation = batch instanceof SingleCall && isOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
-    // An effect sends its call of an object inside of an operation.
+    // An effect wraps its call of an object in the operation `inside`.
     const callsObjects = operation === undefined || operation.name === "inside";
-    // Whether a call is a query is not known yet, and a child may have methods that this host lacks.
+    // Whether a call is a query is not known yet, and a child shard may have methods that this host lacks.
     const work = callsObjects ? "command" : workOfOperation(operation.name);
     const verdict = verdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
@@ -160,7 +163,7 @@ export class Calls {
   async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {
     const { admission, splitCalls } = this.#parts;
     if (!isOperationCall(call)) return await splitCalls.forward(call, call.key, options);
-    // Nobody has checked a role for it, and the child would take it for an operation of this host.
+    // The sender's role was not checked, and the child would run the call as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
     const { key }: { key?: unknown } = Object(operationSpec(call.name)?.parse(call.args));
     if (typeof key !== "string") throw refusalOf(this.#replica);
@@ -264,10 +267,11 @@ export class Calls {
   }
 
   /**
-   * For a command whose `authorize` uses the state. The executor asks on the state that the command would get. A yes is
-   * committed with the command's outcome. A no writes nothing, so nothing proves its state: an earlier command of the
-   * entry may never be committed, and a deposed leader may not know of an invitation. So a no reaches the caller only if
-   * a linearizable read confirms it. Otherwise the command runs again.
+   * For a command whose `authorize` uses the state. The executor calls `authorize` on the state that the command would
+   * get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that its state
+   * was current: an earlier command of the entry may never be committed, and a deposed leader may not know of an
+   * invitation. So a denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs
+   * again.
    */
   #executeGuarded(admitted: Accepted, batch: Batch, arrival: Arrival, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;
@@ -354,7 +358,7 @@ function failAll(batch: Batch, calls: readonly Positioned[], error: unknown): vo
   else for (const { position } of calls) batch.fail(position, error);
 }
 
-/** During an election every call is refused many times. */
+/** Fails the whole batch in one step if possible, because during an election every call is refused many times. */
 function failBatch(batch: Batch, error: unknown): void {
   if (batch.failAll !== undefined) batch.failAll(error);
   else for (const position of batch.calls.keys()) batch.fail(position, error);

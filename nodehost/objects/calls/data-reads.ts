@@ -23,7 +23,7 @@ import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, bytesOfRow, collectionOf, valueOfRow, versionOfRow } from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
-/** Objects that one read looks at while some may be left out. No page of `find` is larger. */
+/** The number of objects that one read scans when some may be filtered out. No page of `find` is larger. */
 const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
@@ -70,8 +70,8 @@ function rowReader(
 }
 
 /**
- * The key after which a collection has `count` rows that `follow` delivers. It passes over a bounded number of keys with
- * a fraction, so a collection that has more of these at its end gives fewer rows.
+ * Returns the key that precedes the last `count` rows that `follow` delivers. Only a bounded number of fractional keys
+ * is skipped, so a collection with more of them at its end yields fewer rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -116,10 +116,13 @@ export function followedPage(
   return { ...tail, rows, after, upTo: tail.last };
 }
 
-/** Tells by its key whether a listing leaves an object out. Undefined if it leaves none out. */
+/** Tests by key whether a listing omits an object. Undefined if the listing omits none. */
 export type IsLeftOut = ((key: string) => boolean) | undefined;
 
-/** Up to `limit` keys after `after`. With `next`, objects were left out, and the keys after that one must fill the page. */
+/**
+ * Returns up to `limit` keys after `after`. If `next` is set, objects were omitted, and the caller must fill the page
+ * with the keys after `next`.
+ */
 export function keyPage(
   machine: ShardMachine,
   { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
@@ -139,8 +142,8 @@ interface PageSource {
 }
 
 /**
- * Returns a request instead of a page if it has seen only objects that are left out, because clients take an empty page
- * for the last.
+ * Returns a follow-up request instead of a page if all scanned objects were omitted, because clients treat an empty
+ * page as the last one.
  */
 export function foundPage(
   machine: ShardMachine,
@@ -193,8 +196,8 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
 }
 
 /**
- * Undefined if the shard has no objects of the type. During an upgrade the shard's indexes count, and not those of this
- * host's code, because they are the ones that the commands keep up to date.
+ * Undefined if the shard has no objects of the type. During an upgrade, this uses the shard's stored indexes rather
+ * than those in this host's code, because they are the ones that the commands keep up to date.
  */
 function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;

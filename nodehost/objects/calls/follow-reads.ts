@@ -2,7 +2,8 @@
  * Answers the two reads of `follow`, a page of rows and the end of a collection, to those whom `authorize` allows.
  *
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
- * follow, it learns with each page who of them must not get it. A web server that would not ask gets no shared stream.
+ * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers
+ * gets no shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -25,7 +26,7 @@ import { type Question, type Rights, readOnly } from "./rights.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
-/** One request for a page, or one watch of the end. */
+/** One request for a page of rows, or one watch of the collection's end. */
 export class FollowRead {
   readonly #rights: Rights;
   readonly #application: Application;
@@ -84,7 +85,9 @@ export class FollowRead {
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
   }
 
-  /** Throws unless the caller is allowed. Returns a tag to a web server, if that may change with the state. */
+  /**
+   * Throws unless the caller is allowed. If the verdict may change with the state, a web server gets the state's tag.
+   */
   #authorize(machine: ShardMachine): string | undefined {
     if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;
     const { tag, context } = this.#stateIn(machine);
@@ -107,7 +110,7 @@ function countOf(readers: Readers): number {
   return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
 }
 
-/** The answer tells who has a right, so only a sender that may name callers can ask. */
+/** The answer reveals who is authorized, so only a sender that may name callers can ask. */
 function checkReaders(readers: unknown, isOfGateway: boolean): void {
   if (!isOfGateway) throw invalid("only a web server that serves pages can name the readers of follow");
   const areNames = (names: unknown): boolean =>

@@ -71,7 +71,7 @@ export class Reads {
     this.queue = new ShardQueue(parts.slices, replica.shardId);
   }
 
-  /** A linearizable read. With `object`, it waits if that has expired. */
+  /** A linearizable read. If `object` is given and has expired, the read waits for the expiry to be processed. */
   async read<T>(
     work: Work,
     options: ObjectCallOptions,
@@ -143,8 +143,8 @@ export class Reads {
   }
 
   /**
-   * The test for the objects of a type that the gate has this listing skip. An object that is too new is skipped only if
-   * no replica has its version. Otherwise the client gets the page from that replica.
+   * Returns a test for the objects of a type that this listing must skip, according to the gate. An object that is too
+   * new is skipped only if no replica has its version. Otherwise the client gets the page from that replica.
    */
   leftOut(work: "keys" | "find", type: string): IsLeftOut {
     const { machine } = this.#replica;
@@ -161,7 +161,7 @@ export class Reads {
     };
   }
 
-  /** Fills the page from several reads if objects are left out, because clients take a short page for the last. */
+  /** Fills the page from several reads if objects are left out, because clients treat a short page as the last one. */
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
     this.#parts.admission.admitListing(type, caller);
     const options = await this.#parts.splitCalls.wait("keys", given);
@@ -271,11 +271,11 @@ export class Reads {
     return this.#replica.watch((machine) => {
       // A value from after the freeze would have an index that the child has not reached.
       if (verdictOf("watch", machine) === "waits") return UNCHANGED;
-      // The reader opens the watch again, at the child if it knows that.
+      // The reader opens the watch again, at the child shard if it knows the child.
       checkStillRuns("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
-      // The end of its expiry is a change of the state, after which this runs again.
+      // Processing the expiry changes the state, after which this callback runs again.
       if (expiry.blocksNow("watch", object)) {
         expiry.hurry(object);
         return UNCHANGED;

@@ -1,8 +1,9 @@
 /**
  * Decides when `authorize` is asked, and on which state.
  *
- * One that does not use the state is asked once, when the call arrives, before any read or queue. One that does is asked
- * in the same synchronous step that runs the command or makes the answer, on the state of that step.
+ * An `authorize` that does not use the state is called once, when the call arrives, before any read or queue. One that
+ * uses the state is called in the same synchronous step that runs the command or makes the answer, on the state of that
+ * step.
  *
  * Invariants: a refusal writes nothing to the log. A refusal that depends on the state rests on a linearizable read, or
  * on the state that a watch has reached.
@@ -24,7 +25,10 @@ export interface Question {
 
 type Verdict = ReturnType<Application["authorize"]>;
 
-/** The last argument of `authorize`. It makes the state, which may run `initial` or `migrate`, only if that is read. */
+/**
+ * The last argument of `authorize`. It builds the state only on first access, because that may run `initial` or
+ * `migrate`.
+ */
 export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
   let draft: Draft | undefined;
   return {
@@ -40,7 +44,7 @@ export class Rights {
   /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
   readonly #readers = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
-  /** Stands for the state while there is none. */
+  /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
   readonly #probe: AuthorizeContext<Tree>;
   #probes = 0;
 
@@ -62,7 +66,7 @@ export class Rights {
     if (this.usesState(definition)) return false;
     const probes = this.#probes;
     const verdict = this.#application.authorize(definition, question, this.#probe);
-    // The verdict counts for nothing, even if `authorize` has caught the error of the probe.
+    // Ignore the verdict, even if `authorize` has caught the error of the probe.
     if (this.#probes !== probes) {
       this.#readers.add(definition);
       return false;
@@ -77,15 +81,15 @@ export class Rights {
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);
   }
 
-  /** Reports no exception. Whoever gets a no must go on to `demand`, which does. */
+  /** Does not report an exception of `authorize`. After a denial the caller must call `demand`, which reports it. */
   allows(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): boolean {
     return this.#application.authorize(definition, question, context) === true;
   }
 
   /**
-   * A tag names the state of an object and the code that judges it, so that a yes can be kept until one of them
-   * changes. A command that changes only rows keeps the tag. It is random, so it tells nothing about the state, and no
-   * other replica or process has the same.
+   * A tag identifies the state of an object and the code that authorizes it, so that an approval can be cached until
+   * one of them changes. A command that changes only rows keeps the tag. The tag is random, so it reveals nothing about
+   * the state, and no other replica or process has the same one.
    */
   tagOf(definition: ObjectDefinition, stored: Stored | undefined): string {
     const state = stored?.state ?? definition;

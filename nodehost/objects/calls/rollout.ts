@@ -1,5 +1,5 @@
 /**
- * Tells a mistake of a caller from a rolling deployment. A host whose module lacks a type or method asks the other
+ * Distinguishes a caller's mistake from a rolling deployment. A host whose module lacks a type or method asks the other
  * hosts for theirs. If one has it, the caller gets an error that clients retry, instead of one that blames the call.
  *
  * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` others once per `ROUND_MS` and app.
@@ -40,7 +40,7 @@ export interface RolloutOptions {
   readonly ask: (address: string, app: string, timeoutMs: number) => Promise<MethodNames>;
 }
 
-/** Shorter than one attempt of a client, which would take this host for a silent one. */
+/** Shorter than one attempt of a client, which would otherwise consider this host unresponsive. */
 const ROUND_MS = 1_000;
 const HOSTS_MAX = 64;
 

@@ -47,9 +47,10 @@ export class SplitCalls {
     const state = shardStateOf(machine);
     this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
     this.#waits.end(NEXT_STATE);
-    // The first question connects the host to the registry, which names the keyspace of a parent only until the split.
+    // The first lookup connects the host to the registry, which lists the keyspace of a parent shard only until the
+    // split.
     if (state === "frozen" || state === "retired") peers.shardOf(shardId, "");
-    // The last snapshot and the log still have the objects, and too few entries will come to replace them.
+    // The last snapshot and the log still hold the objects, and too few entries will follow to trigger a compaction.
     if (state === "retired") env.timers.soon(() => this.#replica.compact?.());
   }
 
@@ -62,7 +63,7 @@ export class SplitCalls {
     this.#waits.close(code);
   }
 
-  /** Resolves when the gate no longer lets this work wait, to the options with the time that is left. */
+  /** Resolves when the gate no longer makes this work wait. The result is the options with the remaining timeout. */
   async wait<Options extends CallOptions>(work: Work, given: Options, calls = 1): Promise<Options> {
     const { machine, shardId } = this.#replica;
     let options = given;
@@ -71,7 +72,7 @@ export class SplitCalls {
     return options;
   }
 
-  /** Passes on a call that is about this key. The shard must be retired. */
+  /** Forwards a call to the child shard that owns `key`. This shard must be retired. */
   async forward(
     call: ObjectCall,
     key: string,
@@ -83,13 +84,16 @@ export class SplitCalls {
       const { value, refusal, index } = await peers.call(sent, signal ? { timeoutMs, signal } : { timeoutMs });
       return refusal === undefined ? { value, index } : { value, refusal, index };
     } catch (error) {
-      // This host is closing. A client does not repeat a canceled call, because it takes the cancel for its own.
+      // This host is closing. A client does not repeat a canceled call, because it assumes that it canceled the call
+      // itself.
       if (!isOpError(error) || error.code !== "DL_ERR_CANCELED" || signal?.aborted === true) throw error;
       throw new OpError("DL_ERR_SHARD_CLOSED", undefined, { cause: error });
     }
   }
 
-  /** A watch of the object with this key. After the wait it is that of `here`, or that of a child. */
+  /**
+   * Watches the object with this key. After waiting for the split, the watch runs through `here` or on a child shard.
+   */
   watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
     const { machine, peers, shardId } = this.#replica;
     return opensLater(given.signal, async (signal) => {
@@ -110,15 +114,18 @@ export class SplitCalls {
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
-    // Without TLS a host believes only the name in a marked call. A watch that needs schemas has no marked form, so it
-    // has got its name from a certificate.
+    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_MARK`. A watch that needs schemas has
+    // no marked form, so its name must have come from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_MARK + type, isFromServer: true } : plain;
   }
 }
 
-/** Not a generator, whose `return` would queue behind a `next` that waits, and which would keep the last answer. */
+/**
+ * This is not a generator, because a generator's `return` would queue behind a pending `next`, and it would keep the
+ * last answer in memory.
+ */
 function opensLater(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
   return {
     [Symbol.asyncIterator]() {

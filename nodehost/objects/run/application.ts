@@ -56,16 +56,19 @@ import type { Watchdog } from "./watchdog.js";
 const NOTHING = new Uint8Array(0);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
-/** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
+/**
+ * Checking whether a query changed its copies of the state costs as much as making them, so only every n-th query is
+ * checked.
+ */
 const QUERIES_PER_CHECK = 100;
 
 export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
   readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close"> | undefined;
-  /** The host, which failures name. */
+  /** The id of this host, which is recorded with each failure. */
   readonly hostId?: string;
-  /** Replicas count the runs of single objects. Default false. */
+  /** Whether replicas count runs per object key. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
   /** Warns of rows that `follow` would miss. For tests. Default false. */
@@ -151,7 +154,7 @@ export class Application {
     return new AuthorizeFailure(this.failed(thrown, `${name}.authorize`, key, { logs: this.#logsCalls }));
   }
 
-  /** `sendBlockReason` says why there is no room for a message. */
+  /** `sendBlockReason` says why a message cannot be sent now. */
   run(
     method: Method,
     invocation: Invocation,
@@ -222,8 +225,8 @@ export class Application {
   }
 
   /**
-   * The values in these indexes of a state that no command has written. One that cannot be calculated is `LEFT_OUT` and
-   * the reason. With `reports` that is also logged.
+   * Computes the values of these indexes for a state outside of a command. A value that cannot be computed is returned
+   * as `LEFT_OUT` followed by the reason. With `reports`, the failure is also logged.
    */
   indexValues(
     definition: ObjectDefinition,
@@ -302,7 +305,7 @@ export class Application {
     }
   }
 
-  /** Without a logger, nothing is printed that the caller is told. */
+  /** False if callers see the errors and no logger is configured, so that the same error is not printed as well. */
   get #logsCalls(): boolean {
     return this.#options.showErrors !== true || !isUnread(this.#env.logger);
   }
@@ -399,8 +402,9 @@ function inheritedKeys(): readonly string[] {
 }
 
 /**
- * Removes what was added to `Object.prototype`, and names it. Keys of callers lead there through an object in a Map, or
- * through `constructor`, even where the application made a dictionary: version 0.2 has stored those with a prototype.
+ * Removes the properties that were added to `Object.prototype`, and returns the name of one. A key supplied by a caller
+ * can reach the prototype through an object in a Map, or through `constructor`, even if the application made a
+ * dictionary: version 0.2 stored dictionaries with a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;

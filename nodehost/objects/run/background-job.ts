@@ -29,7 +29,7 @@ export class BackgroundJob {
     this.#job = job;
   }
 
-  /** Runs the job soon, or after its present run or backoff. */
+  /** Runs the job soon, or after its current run or backoff. */
   wake(): void {
     if (this.#state === "running") this.#state = "woken";
     if (this.#state !== "idle") return;

@@ -1,9 +1,10 @@
 /**
- * Backpressure between objects. Messages that failed, and messages that wait for room to send, stay outside the budget
- * of a shard's inbox, so that they hold up no other object. To bound their memory, the shard closes the objects that
- * have most of them, and tells the sending shards with each receipt. Senders then refuse callers, and let tasks wait.
+ * Backpressure between objects. Messages that failed, and messages that wait for capacity to send, stay outside the
+ * budget of a shard's inbox, so that they hold up no other object. To bound their memory, the shard closes the objects
+ * that have most of them to new messages, and tells the sending shards with each receipt. Senders then refuse callers,
+ * and let tasks wait.
  *
- * Invariant: a task never fails for lack of room. It waits, and the later tasks of its object wait behind it.
+ * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
 
 import type { Message } from "../../../shared/objects/message.js";
@@ -16,10 +17,10 @@ import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js"
  */
 export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
-/** Single objects are closed if they are among the largest and have at least this part of the budget. */
+/** Single objects are closed if they are among the largest and have at least this fraction of the budget. */
 const CLOSED_OBJECTS_MAX = 16;
 const OBJECT_SHARE = 1 / 128;
-/** A type is closed if its other objects have more than this part together. */
+/** A type is closed if its other objects have more than this fraction of the budget together. */
 const TYPE_SHARE = 1 / 4;
 
 export function senderOf(task: Task, sentBytes: number): number {
@@ -62,7 +63,7 @@ export function closedReason(
 /** Says why a task cannot send; undefined once it can. */
 export type Backpressure = () => string | undefined;
 
-/** The tasks that wait for room, by object. Only the runner has any. */
+/** The tasks that wait for capacity to send, by object. Only the runner has any. */
 export class WaitList {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: Backpressure }>();
   #bytes = 0;

@@ -2,7 +2,7 @@
  * The collections that commands and queries get. They check and encode what the application gives, and leave the rows
  * to a RowDraft.
  *
- * Invariant: a method that throws has changed nothing, so a command may catch the error and go on.
+ * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
 import { LIMITS } from "../../../shared/limits.js";
 import { type Collection, countOf, flagOf, optionsOf, type Row } from "../../../shared/objects/collection.js";

@@ -164,7 +164,9 @@ export class CommandBatch implements Subject {
     return onlyDeletes(result, exists ? this.#state : undefined, this.#rows);
   }
 
-  /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
+  /**
+   * Records the changes of a run and returns its answer, which is a failure if the state or outcome would be too big.
+   */
   keep(result: RunResult): Answer {
     const { answer, removed, alarmMs, sent, sentBytes, taskChanges } = result;
     if (removed) {
@@ -175,7 +177,7 @@ export class CommandBatch implements Subject {
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
-      // An expiry runs no code of any version, and must fit whichever has made the indexes.
+      // An expiry runs no application code, and its outcome must apply whichever version has built the indexes.
       this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
       const tooLarge = writesState(result) ? this.#change(result) : undefined;
@@ -185,7 +187,7 @@ export class CommandBatch implements Subject {
       this.#startedBytes += result.startedBytes;
     }
     if (sent !== undefined) for (const message of sent) this.#sent = pushed(this.#sent, message);
-    // The object may be made again in this outcome, and must not get the replies of the removed one.
+    // The object may be created again in this outcome, and must not get the replies of the removed one.
     if (removed)
       this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
     this.#bytes += sentBytes;
@@ -297,7 +299,7 @@ export function hasFailed({ kind }: Answer): boolean {
   return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
-/** Runs a task in the batch, and replies if it is an ask. If it must wait for room, nothing is recorded. */
+/** Runs a task in the batch, and replies if it is an ask. If it must wait for capacity, nothing is recorded. */
 export function runTask(
   task: Task,
   batch: CommandBatch,
@@ -344,7 +346,10 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
   return application.run(method, task, batch);
 }
 
-/** `done` and `failed` are optional. And an effect that the module has lost must not fail again once it is dropped. */
+/**
+ * `done` and `failed` are optional. Also, an effect that the module no longer defines must not fail again once it is
+ * dropped.
+ */
 export function isUnwantedResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;
   return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task));

@@ -24,7 +24,9 @@ import type { Warnings } from "./warnings.js";
 import { WorkIds } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
-/** A time before 1973 is a delay, or in seconds. A test whose clock begins before 2001 may mean it. */
+/**
+ * A time before 1973 is probably a delay, or in seconds. In a test whose clock starts before 2001 it may be intended.
+ */
 const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 /** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
 export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
@@ -88,7 +90,7 @@ function idsOf(running: Running): WorkIds {
   return running.ids;
 }
 
-/** The provenance of new work for an object of this type. Work without a name creates nothing by a seed. */
+/** The provenance of new work for an object of this type. Without `name`, the work gets no seed for deriving ids. */
 function provenanceOf(running: Running, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
   if (!shardSupports(level, "provenance")) return undefined;
@@ -144,7 +146,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
   result.alarmProvenance = alarmMs === null ? undefined : provenanceOf(running, method.type, "wakeAt");
 }
 
-/** The time 0 is a way to say "at once". */
+/** The time 0 is a way to say "immediately". */
 function warnOfDelay({ method, subject, warnings }: Running, what: string, timeMs: number): void {
   if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
   const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
@@ -294,7 +296,7 @@ function addTaskChange(
   if (dueMs !== null) result.isAwaited = true;
 }
 
-/** True if an overdue timer sets the next one, which would have run before the expiry but for the delay. */
+/** True if an overdue timer sets the next one, which would have run before the expiry had there been no delay. */
 function isBeforeExpiry({ invocation, subject }: Running, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
   return isTimer && invocation.dueMs < timeMs && timeMs < subject.now && timeMs < (subject.expiredMs ?? 0);
@@ -308,7 +310,7 @@ function charge({ method, result }: Running, bytes: number): void {
   result.sentBytes += bytes;
 }
 
-/** Throws unless something may come back to the object later. */
+/** Throws unless the object can receive a timer, reply or effect result later. */
 function checkAwaits({ method, subject, draft, result }: Running, what: string): void {
   draft.checkOpen();
   if (result.removed)

@@ -1,8 +1,9 @@
 /**
- * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the other for
- * ever. A restarted host reports the task in its marker (crash-marker.ts) in the shard's log, which spares the other
- * hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the process
- * may have been killed from outside, and it keeps its place in the order. The report of a second process stops it.
+ * Stops tasks that crash their host. A task is in the log, unlike a call, so it would crash one host after another
+ * forever. A restarted host finds the task in its marker (crash-marker.ts) and reports it in the shard's log, which
+ * spares the other hosts. A task that hung is stopped immediately. After any other crash the task is only a suspect,
+ * because the process may have been killed from outside, and it keeps its place in the order. A report from a second
+ * process stops it.
  *
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has other code.
  */
@@ -17,7 +18,9 @@ import type { CrashMarker, CrashRecord } from "./crash-marker.js";
 import { hasItsVersion } from "./gate.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 
-/** With this many stopped tasks, the other tasks of the same method fail without running: each could end two hosts. */
+/**
+ * With this many stopped tasks, the other tasks of the same method fail without running: each could crash two hosts.
+ */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
 const LEVEL_POLL_MS = 1_000;
@@ -42,7 +45,7 @@ export class CrashGuard {
     if (this.#unreported !== undefined) this.job.wake();
   }
 
-  /** No task may run on this replica meanwhile. */
+  /** While this is true, no task may run on this replica. */
   get isReporting(): boolean {
     return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
   }
@@ -52,7 +55,7 @@ export class CrashGuard {
     this.#codes.clear();
   }
 
-  /** The task with the time at which this host runs it. One that has waited for its version goes before later ones. */
+  /** Returns the task with its due time on this host. A task that has waited for its version runs before later ones. */
   scheduled<Given extends Task>(task: Given): Given {
     if (hasItsVersion(this.#replica.machine, task)) return { ...task, dueMs: 0 };
     return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;

@@ -1,7 +1,7 @@
 /**
- * A file that names the alarm or message that ran last and is not committed yet. A task can end its process in ways
+ * A file that names the alarm or message that ran last and is not committed yet. A task can crash its process in ways
  * that leave no time to write anything, such as an exhausted heap, so the marker is written before each task. The next
- * process finds it and reports the task (crash-guard.ts). It is not flushed: a task cannot end the operating system.
+ * process finds it and reports the task (crash-guard.ts). It is not flushed: a task cannot crash the operating system.
  *
  *   marker  u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
@@ -18,7 +18,7 @@ export interface CrashRecord {
   /** Checksum of the code that ran. */
   readonly code: number;
   readonly processId: number;
-  /** The task did not return. Otherwise the process may have ended for any other reason. */
+  /** The task did not return. Otherwise the process may have exited for any other reason. */
   readonly hasHung: boolean;
 }
 
@@ -73,7 +73,7 @@ export class CrashMarker {
     try {
       writeSync(this.fd, this.#bytes, 0, MARKER_BYTES, 0);
     } catch {
-      // A full disk must not stop tasks. Without the marker, another host reports a task that ends its process.
+      // A full disk must not stop tasks. Without the marker, another host reports a task that crashes its process.
     }
   }
 }

@@ -26,8 +26,8 @@ export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Decla
 }
 
 /**
- * The versions of the types, and those of indexes as "type/index". So the old code keeps running the commands during a
- * rolling restart that changes only an index, and the shard changes over once.
+ * The versions of the types, and those of indexes as "type/index". That way the old code keeps running the commands
+ * during a rolling restart that changes only an index, and the shard switches only once.
  */
 export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
   const versions = new Map<string, number>();

@@ -1,5 +1,5 @@
 /**
- * Limits how many effects run at once on a host, over all its shards, and lets them finish when the host stops. An
+ * Limits how many effects run concurrently on a host, over all its shards, and lets them finish when the host stops. An
  * attempt holds its slot from its claim until it ends or times out. Shards that wait for a slot get one in turn.
  */
 import type { Timers } from "../../../shared/env/env.js";
@@ -9,7 +9,9 @@ import type { BackgroundJob } from "./background-job.js";
 import type { EffectScopes } from "./effect-scope.js";
 import type { UnsentRequeues } from "./unsent-requeues.js";
 
-/** One object gets this part of the slots of an effect, so that its hanging effects leave room for other objects. */
+/**
+ * One object gets this fraction of the slots of an effect, so that its hanging effects leave slots for other objects.
+ */
 const OBJECT_SHARE = 1 / 8;
 
 /** Effects retry by themselves, so a provider that is down could fill the log. Each may write this many lines. */
@@ -18,7 +20,7 @@ const LOGGED = { lines: 20, perMs: 10_000 };
 export interface EffectHostOptions {
   readonly max?: number | undefined;
   readonly eachMax?: number | undefined;
-  /** Without it, what an effect leaves unhandled reaches the process, as a test wants it. */
+  /** Without scopes, an error that an effect leaves unhandled reaches the process, which is what tests want. */
   readonly scopes?: EffectScopes;
   readonly unsent?: UnsentRequeues;
   /** For the timeouts of attempts. Default: those of the replica. */
@@ -38,12 +40,12 @@ export class EffectHost {
   readonly #eachMax: number;
   /** Slots in use, by type and name. */
   readonly #slots = new Map<string, number>();
-  /** The shard that got a slot last is the last one here. */
+  /** Ordered so that the shard that most recently got a slot comes last. */
   readonly #waiters = new Set<Waiter>();
   /** For each effect with a `concurrency`: the number of the turn at which each shard got a slot of it last. */
   readonly #turns = new Map<string, WeakMap<Waiter, number>>();
   #turn = 0;
-  /** The present period of each effect's log lines. */
+  /** The current rate-limit period of each effect's log lines. */
   readonly #logged = new Map<string, { endMs: number; lines: number; leftOut: number }>();
   #running = 0;
   /** Attempts that run, or whose end is not committed yet. */
@@ -135,21 +137,22 @@ export class EffectHost {
 }
 
 export const LEASE_MS = 3_000;
-/** The lease of an attempt from before a split is longer by this: its replica reports only when it has been retired. */
+/** Extra lease time for an attempt from before a split, because its replica reports only after it has been retired. */
 export const INHERITED_EXTRA_MS = 7_000;
 /** The next attempt may block for longer than the last one. */
 const STALL_FACTOR = 2;
 
 /**
- * How long the host of an attempt may be silent before the attempt is given up. A host whose event loop is blocked is as
- * silent as a dead one, so an effect that computes for longer than the lease would lose it on one host after the other,
- * with all effects beside it. So a host announces such a stall in the log, and the lease grows for a while on every host
- * that applies the entry. It is not part of the replicated state: only the speed of a takeover rests on it.
+ * How long the host of an attempt may be silent before the attempt is given up. A host whose event loop is blocked is
+ * as silent as a dead one, so an effect that computes for longer than the lease would lose it on one host after the
+ * other, together with all other effects there. To prevent that, a host announces such a stall in the log, and the
+ * lease grows for a while on every host that applies the entry. It is not part of the replicated state: only the speed
+ * of a takeover depends on it.
  */
 export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */
   blockedAtMs = Number.NEGATIVE_INFINITY;
-  /** No stall here is both shorter than another one and forgotten sooner. */
+  /** A stall is dropped from this list if another one is at least as long and is remembered at least as long. */
   #stalls: { readonly ms: number; readonly untilMs: number }[] = [];
 
   /** The time by which the lease is longer than `LEASE_MS`. */
@@ -159,7 +162,7 @@ export class EffectLease {
     return STALL_FACTOR * longestMs;
   }
 
-  /** Makes room for stalls of this length during the next `forMs`. */
+  /** Extends the lease to tolerate stalls of `ms` during the next `forMs`. */
   grow(ms: number, forMs: number, nowMs: number): void {
     const untilMs = nowMs + forMs;
     if (forMs <= 0 || this.#stalls.some((other) => other.ms >= ms && other.untilMs >= untilMs)) return;

@@ -1,7 +1,7 @@
 /**
- * Knows which effect the process is running, also in the timers and promises that the effect has made. So an error that
- * an effect leaves unhandled does not end the process (process-guard.ts), and an effect that blocks or exits is named in
- * the marker of its host (crash-guard.ts).
+ * Tracks which effect the process is running, also in the timers and promises that the effect has made. So an error
+ * that an effect leaves unhandled does not crash the process (process-guard.ts), and an effect that blocks or exits is
+ * named in the marker of its host (crash-guard.ts).
  */
 
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
@@ -47,7 +47,7 @@ export class EffectScopes {
     this.#watchdog = watchdog;
   }
 
-  /** Runs code of the effect, in the async context of nobody else. */
+  /** Runs code of the effect in a fresh async context. */
   enter<T>(scope: Scope, run: () => T): T {
     const isFirst = this.#storage === undefined;
     this.#storage ??= storageOfProcess();
@@ -62,7 +62,7 @@ export class EffectScopes {
     }
   }
 
-  /** Runs code of the host that an effect has called, so that the errors of the host still end it. */
+  /** Runs code of the host that an effect has called, so that the errors of the host still crash the process. */
   leave<T>(run: () => T): T {
     return this.#storage === undefined ? run() : this.#storage.run(undefined, run);
   }
@@ -80,7 +80,7 @@ export class EffectScopes {
     });
   }
 
-  /** If the process hangs or ends now, this effect is the cause. */
+  /** If the process hangs or exits now, this effect is the cause. */
   blame(scope: Scope): void {
     this.leave(() => {
       scope.mark();
@@ -101,7 +101,7 @@ export class EffectScopes {
     const attempt = hasEnded ? {} : { type, key, name, id, attempt: number };
     this.#onError?.(error, { kind: "stray", ...attempt, contextOf: what });
     const details = detailsOf(error);
-    // By the place of the error, so that a frequent one hides no other.
+    // Rate-limit by the error's source location, so that a frequent error does not hide others.
     const leftOut = this.#lines.take(`${what} ${details.stack.split("\n", 1)[0]}`, this.#env.now());
     if (leftOut === undefined) return;
     const fields = { origin, ...details, ...(leftOut > 0 && { leftOut }) };

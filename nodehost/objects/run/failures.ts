@@ -19,9 +19,12 @@ import type { Answer } from "../state/outcome.js";
 import { ALARM, shownName, TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
-/** JSON never holds this character, so the last one in a text begins the details. */
+/** JSON never holds this character, so the last one in a stored string begins the details. */
 const SEPARATOR = "\0";
-/** A shard may have hundreds of thousands of failing messages, so they keep little. The host's log has everything. */
+/**
+ * A shard may have hundreds of thousands of failing messages, so each stores only a short text. The host's log has
+ * everything.
+ */
 const TASK_TEXT_CHARS = 300;
 const TASK_STACK_CHARS = 200;
 const CALL_ARGUMENTS_BYTES = 4096;
@@ -64,7 +67,7 @@ export class Failures {
   textOfTask({ code, thrown, error }: Answer, timeMs: number): string {
     const [frame = ""] = thrown?.stack.split("\n") ?? [];
     const whole = thrown?.text ?? "";
-    // A cut at the end would lose the causes.
+    // Truncating the end would lose the causes.
     const text = whole.length <= TASK_TEXT_CHARS ? whole : describeThrown(error ?? whole, TASK_TEXT_CHARS);
     const details = [timeMs, this.#hostId, text, cut(frame, TASK_STACK_CHARS)];
     return `${code}${SEPARATOR}${JSON.stringify(details)}`;
@@ -126,7 +129,8 @@ function listOf(json: string): readonly unknown[] {
 }
 
 /**
- * The message of one of our own errors. A value that cannot be stored is reported as a wrong argument, which it is not.
+ * The message of one of Drumline's own errors. A value that cannot be stored raises DL_ERR_INVALID_ARGUMENT although it
+ * is no argument, so only the detail of that error is used.
  */
 export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);

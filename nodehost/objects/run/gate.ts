@@ -3,7 +3,7 @@
  * All work of a shard asks here, and only state/ and the code of splits test by themselves whether it is frozen. A
  * new kind of work is a row and a new state is a column, so that no path can forget a state.
  *
- * The gate decides, and the part that has the work carries the verdict out. Calls wait in waits.ts, and tasks in the
+ * The gate decides, and the component that owns the work acts on the verdict. Calls wait in waits.ts, and tasks in the
  * scheduler. The state machine decides again when it applies an entry, because a freeze may overtake any work.
  */
 import { OpError } from "../../../shared/errors.js";
@@ -21,7 +21,7 @@ import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
  * - expired: the object is past its expiry, and is not removed yet.
  * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
  *   rollback.
- * - full: the host has no room for more data. Work that adds nothing runs all the same (deletions.ts).
+ * - full: the host has no space for more data. Work that adds nothing still runs (deletions.ts).
  */
 export type Obstacle = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
 
@@ -35,8 +35,8 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
 }
 
 /**
- * A retired shard refuses work on many objects, because its sender would take half a result for the whole. Queries wait
- * for a frozen shard, because a child may have taken commands already.
+ * A retired shard refuses work on many objects, because its sender would mistake a partial result for the whole.
+ * Queries wait for a frozen shard, because a child may have accepted commands already.
  */
 // biome-ignore format: the columns are aligned
 export const GATE = {
@@ -53,12 +53,12 @@ export const GATE = {
   result:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
   expiry:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
   effect:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "runs"]),
-  // Carrying the outbox to other shards, and taking their messages into the inbox.
+  // Sending the outbox to other shards, and accepting their messages into the inbox.
   sending:         row(["waits", "runs",    "runs",      "runs",  "runs",    "runs"]),
   delivery:        row(["runs",  "refused", "refused",   "runs",  "runs",    "refused"]),
   // Filling indexes, freeing rows, and committing the shard's time.
   upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
-  // Operations: on many objects, such as an import; on one object; and the orders of splits and backups.
+  // Operations: on many objects, such as an import; on one object; and the admin requests of splits and backups.
   shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
   objectOperation: row(["runs",  "waits",   "forwarded", "runs",  "runs",    "refused"]),
   status:          row(["runs",  "runs",    "refused",   "runs",  "runs",    "runs"]),
@@ -69,7 +69,7 @@ export type Work = keyof typeof GATE;
 
 type Shard = Pick<ShardMachine, "received" | "split">;
 
-/** The verdict for the present state of the shard. */
+/** The verdict for the current state of the shard. */
 export function verdictOf(work: Work, shard: Shard): Verdict {
   const state = shardStateOf(shard);
   return state === "open" ? "runs" : GATE[work][state];
@@ -84,7 +84,9 @@ export function refusalOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "m
   return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
 }
 
-/** For work that has passed the gate and has waited for something else since. Throws if a freeze has overtaken it. */
+/**
+ * For work that has passed the gate and has waited for something else since. Throws if the shard has frozen meanwhile.
+ */
 export function checkStillRuns(work: Work, shard: Shard): void {
   if (!mayRun(work, shard)) throw frozenError();
 }
@@ -129,7 +131,7 @@ export function checkNotTooNew(work: Work, stored: Stored | undefined, definitio
  * Says why the task must wait for a newer version; undefined if it may run. An effect does not see its object.
  *
  * A task that waits is recorded as failed, which lists it and takes it out of the budget of its inbox. It is not tried
- * again and again, so its messages keep their order. It runs at once on a host that has the version.
+ * again and again, so its messages keep their order. It runs immediately on a host that has the version.
  */
 export function newerReason(
   { definitions }: Pick<ShardMachine, "definitions">,

@@ -3,7 +3,7 @@
  * part of the heap that nothing else uses. Shards may take from it freely until it is used up, and from then on each
  * has a budget in proportion to what it holds. So a shard is as full as its host, and refuses its largest users first.
  *
- * Invariant: only the runner's decision to take work depends on these budgets. What an entry does never depends on
+ * Invariant: only the runner's decision to accept work depends on these budgets. What an entry does never depends on
  * them, because replicas have different heaps.
  */
 
@@ -19,18 +19,18 @@ export const FULL_LINKS_MAX = 4;
 type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & HeapUser;
 
 interface Kind {
-  /** The budget of a shard whose host has room. */
+  /** The budget of a shard whose host has enough free heap. */
   readonly bytesMax: number;
-  /** The host's budget, as a part of the free heap. */
+  /** The host's budget, as a fraction of the free heap. */
   readonly share: number;
   /**
-   * A shard refuses all work only at two or three times its budget, which a large share has no room for. Above the
-   * host's budget, its shards therefore get full this many times as fast as the host. Default: 1.
+   * A shard refuses all work only at two or three times its budget, which would not fit into the heap if `share` is
+   * large. Above the host's budget, its shards therefore get full this many times as fast as the host. Default: 1.
    */
   readonly slope?: number;
   /** What counts against the budget of the shard. */
   bytes(machine: Holder): number;
-  /** What the items take of the heap besides that. heap-budgets.integration.test.ts measures it. */
+  /** The heap that the items use in addition to `bytes`. heap-budgets.integration.test.ts measures it. */
   extraBytes(machine: Holder): number;
 }
 
@@ -67,7 +67,7 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
   effects: {
     bytesMax: LIMITS.shardEffectsBytesMax,
-    // The last effect is refused at 1.5 budgets. If all of them fail then, their short errors still fit into the room.
+    // The last effect is refused at 1.5 budgets. If all of them fail then, their short errors still fit into the heap.
     share: 0.45,
     slope: 3,
     bytes: ({ tasks }) => tasks.effectBudget.bytes,
@@ -76,16 +76,18 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
 };
 
-/** Each kind keeps this part of the heap, so that an application whose own data is large can still work. */
+/** Each kind keeps this fraction of the heap, so that an application whose own data is large can still work. */
 const SHARE_MIN = 1 / 64;
-/** A shard keeps this part of an even share, so that it still takes some work while another one fills the host. */
+/**
+ * A shard keeps this fraction of an even share, so that it still accepts some work while another one fills the host.
+ */
 const EVEN_SHARE_MIN = 1 / 4;
 /** An effect takes up to this many times its counted size. */
 const PROPOSED_FACTOR = 3;
-/** Adding up all shards for each command would cost too much. */
+/** How long the sums are cached, because adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;
 
-/** What the work of one kind takes of the heap in this machine. */
+/** The heap bytes that the work of one kind uses in this state machine. */
 export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
   return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
 }
@@ -98,7 +100,7 @@ export interface Budgets {
   hostFullness(kind: ShardBudget): number;
   /** Size of the effects that commands have started, and that are not applied yet. */
   readonly proposedBytes: number;
-  /** A negative size takes them back. */
+  /** Adds to `proposedBytes`. A negative size releases them. */
   propose(bytes: number): void;
 }
 
@@ -110,7 +112,7 @@ export const FIXED_BUDGETS: Budgets = {
   propose() {},
 };
 
-/** The end of the message with which work is refused. */
+/** The suffix of the error message when work is refused. */
 export function heapHint(budgets: Budgets, kind: ShardBudget): string {
   return budgets.bytesMax(kind) < KINDS[kind].bytesMax ? " for the heap of this host (--max-old-space-size)" : "";
 }
@@ -134,7 +136,7 @@ export class HeapBudgets {
     const usable = HEAP_SHARES.full * this.#limitBytes;
     this.#room = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
-      // Decoded objects give their room up when work needs it.
+      // Decoded objects are evicted from the cache when work needs the memory.
       const neededBytes = liveBytes - this.#cacheBytes();
       // Counted bytes may lie outside of the heap, as large arguments do.
       const room = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
@@ -153,7 +155,7 @@ export class HeapBudgets {
       propose: (bytes: number) => {
         budgets.proposedBytes += bytes;
         this.#proposedBytes += bytes;
-        // They have moved into the machine.
+        // The proposed effects are now counted in the state machine.
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };

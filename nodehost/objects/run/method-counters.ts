@@ -19,7 +19,7 @@ export interface TakenRuns {
 /** An object with more than one in this many runs of its replica is certain to be noticed. */
 const COUNTED_KEYS = 64;
 
-/** Counts without any run. */
+/** Returns zeroed counts. */
 export function noTimedRuns(): TimedRuns {
   const { outcomes, durations } = noRuns();
   return { outcomes, durations, sumMs: 0 };
@@ -58,7 +58,7 @@ export class MethodCounters {
     return runs;
   }
 
-  /** The algorithm of Misra and Gries: when there is no room for a key, all counts go down by one. */
+  /** The algorithm of Misra and Gries: when the table is full and a new key arrives, all counts go down by one. */
   #countKey(type: string, key: string): void {
     const keys = this.#keys;
     if (keys === undefined) return;

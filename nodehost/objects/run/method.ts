@@ -47,7 +47,7 @@ export interface Subject {
   state(definition: ObjectDefinition): Tree;
   /** Its rows, without tentative changes. */
   rows(): RowDraft;
-  /** Says why there is no room for effects of this size; undefined if there is. */
+  /** Says why there is no capacity for effects of this size; undefined if there is. */
   startBlockReason?(effect: Effect, bytes: number, isTask: boolean): string | undefined;
 }
 
@@ -77,7 +77,7 @@ export interface RunResult {
 export interface Methods {
   /** Commands and queries by name, and the alarm under `ALARM`. */
   readonly named: ReadonlyMap<string, Method>;
-  /** `done` and `failed` of its effects, by the names of their tasks. No call looks here. */
+  /** `done` and `failed` of its effects, by the names of their tasks. Calls cannot reach them. */
   readonly results: ReadonlyMap<string, Method>;
 }
 

@@ -18,7 +18,7 @@ import type { ShardMachine } from "../state/machine.js";
 import { FROZEN } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
 
-/** Time limit of the requests that a replica makes by itself, and repeats. */
+/** Timeout of the requests that a replica makes on its own, and retries. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
 /** Time limit of a call that has none of its own. */
@@ -70,7 +70,7 @@ export interface ReplicaPort {
   readonly capacity: ShardCapacity;
   /** `onlyDeletes`: the replica accepts only deletions, and the caller has made sure that the entry adds nothing. */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
-  /** Has a snapshot replace the older one and the log, in the background. Undefined without a disk. */
+  /** Starts a background snapshot that replaces the older snapshot and the log. Undefined without a disk. */
   compact?(): void;
   /** The time budget that all shards of the host share. Undefined without a host. */
   readonly slices?: CallSlices;
@@ -92,12 +92,15 @@ export function shardTime(replica: ReplicaPort): number {
   return Math.max(replica.time(), replica.machine.answers.timeMs);
 }
 
-/** For work that a freeze has overtaken. It has had no effect, and its next attempt waits for the end of the split. */
+/**
+ * The error for work that was interrupted by a freeze. The work has had no effect, and its next attempt waits for the
+ * end of the split.
+ */
 export function frozenError(): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", "it is being split");
 }
 
-/** For what a retired shard does not forward. No replica of it will ever answer that. */
+/** The error for a request that a retired shard does not forward. No replica of the shard will ever answer it. */
 export function splitError(shardId: ShardId): OpError {
   const what = `shard ${shardId} was split, and other shards have its objects: begin again`;
   return new OpError("DL_ERR_INVALID_OPERATION", what, { fields: { reason: "wasSplit" } });
@@ -110,7 +113,10 @@ export function appliedOf({ result, error }: RequestResult): Result | OpError {
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
-/** Resolves when the entry is applied. A large one, such as a page of an import, needs room among the writes under way. */
+/**
+ * Resolves when the entry is applied. A large entry, such as a page of an import, must fit into the budget of in-flight
+ * writes.
+ */
 export async function commit(
   replica: ReplicaPort,
   entry: Uint8Array,
@@ -127,7 +133,7 @@ export function reachableLevel(replica: ReplicaPort): number {
   return Math.min(replica.level(), FEATURE_LEVEL);
 }
 
-/** Raises the shard as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */
+/** Raises the shard's feature level as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */
 export async function demandLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},

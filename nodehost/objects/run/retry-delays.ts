@@ -1,5 +1,5 @@
 /**
- * The pause before a task or an effect runs again. It has jitter, so that work that has failed together does not return
+ * The pause before a task or an effect runs again. It has jitter, so that work that has failed together is not retried
  * together. A random number of 0 gives the pause without jitter, on which `TestObjects` relies.
  */
 import { backoffMs } from "../../../shared/backoff.js";
@@ -19,10 +19,10 @@ const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
 const EFFECT_BACKOFF: Backoff = { minMs: 1_000, maxMs: 300_000 };
 /** The longest pause of one step of backoff is this many times its shortest. */
 const SPREAD = 1.5;
-/** A pause that a provider has named is longer by up to this share, and by no more than a minute. */
+/** A pause that a provider has requested with `RetryAfter` is extended by up to this share, and by at most a minute. */
 const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
 
-/** A default gives way to the bound that the effect has set. */
+/** A default bound is adjusted so that it does not conflict with the bound that the effect has set. */
 export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
   const { minMs = Math.min(EFFECT_BACKOFF.minMs, retry.maxMs ?? Number.POSITIVE_INFINITY) } = retry;
   return { minMs, maxMs: retry.maxMs ?? Math.max(EFFECT_BACKOFF.maxMs, minMs) };

@@ -1,6 +1,6 @@
 /**
- * The rows of one object as its commands see them: the stored ones, under the changes of the commands that share an
- * outcome. The changes of the last command are tentative until `commit`.
+ * The rows of one object as its commands see them: the stored rows, overlaid with the changes of the commands that
+ * share an outcome. The changes of the last command are tentative until `commit`.
  */
 
 import { justAfter, type KeyRange, lastKeyAfter } from "../../../shared/objects/order.js";
@@ -17,7 +17,7 @@ const COLLECTION_BYTES = 96;
 const FIRST_PAGE_KEYS = 16;
 
 interface Pending {
-  /** Number of the stored rows that lie below the changes; undefined if there are none, or after `clear`. */
+  /** Id of the stored rows underneath the changes; undefined if there are none, or after `clear`. */
   readonly id: number | undefined;
   /** An empty value is a deleted row. */
   readonly rows: Map<string, string>;
@@ -54,7 +54,7 @@ export class RowDraft {
     return this.#stored;
   }
 
-  /** True if a tentative change is no deletion. */
+  /** True if a tentative change is not a deletion. */
   get hasSetRows(): boolean {
     return this.#hasSetRows;
   }
@@ -156,7 +156,7 @@ export class RowDraft {
   }
 }
 
-/** An empty value deletes the row, and undefined takes its change back. */
+/** An empty value deletes the row, and undefined reverts its change. */
 function putRow({ rows, order, gaps }: Pending, key: string, value: string | undefined): void {
   const [existed, exists] = [Boolean(rows.get(key)), Boolean(value)];
   if (exists && !existed) order.add(key);

@@ -36,8 +36,8 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
 }
 
 /**
- * Below feature level 4 rows count as the version of their object. So raising that would pass off old rows as converted.
- * Throws if the object has such rows.
+ * Below feature level 4 rows count as the version of their object. Raising the object's version would therefore pass
+ * off old rows as converted. Throws if the object has such rows.
  */
 export function checkKeepsRowVersions(stored: Stored | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;

@@ -4,10 +4,11 @@
  * Leadership itself stays free for the masters to balance.
  *
  * Replicas announce their versions in the log. One that stands in for the leader repeats that every second, and the
- * leader removes an announcement that is not repeated. Two runners at a time are safe: only one outcome fits.
- * The last old replica withdraws its announcement when its host closes, so that commands need not wait for that.
+ * leader removes an announcement that is not repeated. Two runners at a time are safe: only one of their outcomes
+ * applies. The last old replica withdraws its announcement when its host closes, so that commands need not wait for
+ * that.
  *
- * A child of a split begins with the announcements of its parent's replicas, which hold the place of its own. Nobody
+ * A child of a split begins with the announcements of its parent's replicas, as placeholders for its own. Nobody
  * repeats them, so the leader removes them like those of silent replicas.
  *
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
@@ -30,8 +31,8 @@ const ROUND_MS = 1_000;
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
- * How long the last old replica goes on before it withdraws. If all hosts are being stopped, for example to roll back,
- * the others are gone by then, and migrate nothing.
+ * How long the last old replica keeps running commands before it withdraws. If all hosts are being stopped, for example
+ * to roll back, the others are gone by then, and migrate nothing.
  */
 const LINGER_MS = 2_000;
 /** The longest time that a withdrawal takes after the host's effects have ended. */
@@ -44,7 +45,7 @@ export class RunnerElection {
   #runnerJobs: readonly BackgroundJob[] = [];
   /** The machine has everything that was committed before this term. */
   #caughtUpTerm = -1;
-  /** Replicas that run commands rather than this one, and those for which this one runs them. */
+  /** Replicas that take precedence over this one as the runner, and replicas over which this one takes precedence. */
   #preferred: readonly number[] = [];
   #standsInFor: readonly number[] = [];
   /** Rounds without a new announcement, by log index of the last one. */
@@ -93,7 +94,7 @@ export class RunnerElection {
       const what = `replica ${this.#preferred.join(" or ")} runs the commands while the versions of objects differ`;
       throw new OpError("DL_ERR_NOT_LEADER", what);
     }
-    // A clock that is ahead would advance the shard's time for good.
+    // A clock that is ahead would advance the shard's time permanently.
     if (!this.#replica.knowsTime())
       throw new OpError("DL_ERR_SHARD_NOT_READY", "this host waits for the time from the masters or from most voters");
     return term === this.#caughtUpTerm && !this.#canRaise();
@@ -134,7 +135,7 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    // The announcement of a replica that was replaced during the release stays as long as an old replica leads.
+    // The announcement of a replica that was replaced during the rollout stays as long as an old replica leads.
     const others = [...announced.keys()].filter(
       (id) => id !== replicaId && !isInherited(id) && !this.#replica.wasRemoved(id),
     );

@@ -1,8 +1,8 @@
 /**
  * Proposes the outcomes of slow commands and tasks. They block their host, so the other replicas may elect a new leader
  * meanwhile, and the entry is lost. If that leader ran them again, it would lose its term in the same way, for ever. So
- * the replica that has the outcomes passes them on to whoever leads. That is as safe as any second runner: an outcome
- * applies only to the revision on which it ran, and only if its calls and tasks are still open.
+ * the replica that has the outcomes forwards them to the current leader. That is as safe as any second runner: an
+ * outcome applies only to the revision on which it ran, and only if its calls and tasks are still open.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -11,7 +11,10 @@ import type { ReplicaPort } from "./replica-port.js";
 /** A task may block each host in turn, and the shard has no leader for most of that time. */
 const KEEP_MS = 60_000;
 const PAUSE_MS = 20;
-/** The errors of an election. A proposal that a snapshot from the new leader has overtaken ends with a timeout. */
+/**
+ * Transient errors during an election. A proposal that a snapshot from the new leader has overtaken ends with a
+ * timeout.
+ */
 const PASSING: readonly ErrorCode[] = [
   "DL_ERR_DROPPED",
   "DL_ERR_NOT_LEADER",
@@ -21,7 +24,7 @@ const PASSING: readonly ErrorCode[] = [
 
 export interface SlowProposal {
   readonly entry: Uint8Array;
-  /** Of each attempt. */
+  /** Timeout of each attempt. */
   readonly timeoutMs: number;
   readonly onlyDeletes: boolean;
   isClosed(): boolean;

@@ -1,7 +1,7 @@
 /**
- * Keeps the attempts that a host has requeued while their shard had no quorum, as when all hosts are stopped at once.
- * The next start reports them. The file is only a hint: without it they count like those of a host that has died, and an
- * item changes nothing unless the shard still has exactly this attempt.
+ * Keeps the attempts that a host has requeued while their shard had no quorum, as when all hosts are stopped together.
+ * The next start reports them. The file is only a hint: without it they count like those of a host that has died, and
+ * an item changes nothing unless the shard still has exactly this attempt.
  *
  *   file  JSON: an array of [shard, replica, task, number of the attempt, id of the effect]
  */

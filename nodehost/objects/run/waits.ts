@@ -1,4 +1,4 @@
-/** Holds the calls that the gate lets wait, within their time limits and a bound on their number. */
+/** Holds the calls that the gate tells to wait, within their time limits and a bound on their number. */
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { CallOptions } from "../../api/call-options.js";
@@ -10,7 +10,7 @@ type End = (code?: ErrorCode) => void;
 export class Waits {
   readonly #env: ReplicaPort["env"];
   readonly #busyText: string;
-  /** By what they wait for. */
+  /** Keyed by the name of the awaited event. */
   readonly #waits = new Map<string, Set<End>>();
   #calls = 0;
   #closedWith: ErrorCode | undefined;
@@ -21,8 +21,8 @@ export class Waits {
   }
 
   /**
-   * Resolves at the next `end` of the name, to the options with the time that is left. Rejects with an OpError that has
-   * the reason as its text. `calls` is the number of calls that wait together.
+   * Resolves at the next `end(name)`, to the options with the remaining timeout. Rejects with an OpError that has the
+   * reason as its text. `calls` is the number of calls that wait together.
    */
   add<Options extends CallOptions>(name: string, reason: string, options: Options, calls = 1): Promise<Options> {
     const env = this.#env;

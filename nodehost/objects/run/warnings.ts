@@ -16,7 +16,7 @@ export class Warnings {
     this.#logger = logger;
   }
 
-  /** `topic` tells the mistakes of one method apart. */
+  /** `topic` distinguishes the mistakes of one method. */
   once(method: string, topic: string, text: string): void {
     const id = `${topic} ${method}`;
     if (this.#given.has(id)) return;
@@ -41,7 +41,7 @@ type Callee = (...args: never) => unknown;
 export class RowWarnings {
   readonly #given = new CallWarnings();
   readonly #logger: Logger;
-  /** Rows that `follow` misses are looked for. It costs a read for each `set`, so only tests do it. */
+  /** Whether to detect rows that `follow` would miss. It costs a read for each `set`, so only tests do it. */
   readonly checksLateRows: boolean;
 
   constructor(logger: Logger, checksLateRows: boolean) {

@@ -1,8 +1,8 @@
 /**
- * Ends the process if a command or query does not return. It blocks the event loop, so the host could not even say that
- * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
- * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
- * and messages do, so the thread also updates their marker (crash-marker.ts).
+ * Kills the process if a command or query does not return. Such a call blocks the event loop, so the host could not
+ * even say that it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to
+ * stderr and kills the process, so that other hosts take over. A call is in no log, so it does not come back with a
+ * restart. Alarms and messages do, so the thread also updates their marker (crash-marker.ts).
  *
  * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event
  * loop sends heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
@@ -50,7 +50,7 @@ export class Watchdog {
     this.#fields[Shared.IsTask] = isTask ? 1 : 0;
     Atomics.store(this.#fields, Shared.Running, name);
     if (!isTask) return;
-    // A task may start a chain of promises that never ends, so the watch goes on until the event loop has turned.
+    // A task may start a chain of promises that never ends, so the watch continues until the event loop has turned.
     if (this.#lastTask === 0) setImmediate(this.#afterTurn);
     this.#lastTask = name;
   }
@@ -70,7 +70,7 @@ export class Watchdog {
     return Math.ceil(this.#limitMs / CHECKS / 2);
   }
 
-  /** The event loop turns. With `false`, no further beats are expected. */
+  /** Signals that the event loop is running. With `false`, no further beats are expected. */
   beat(goesOn: boolean): void {
     Atomics.store(this.#fields, Shared.Beats, goesOn ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
   }
@@ -95,8 +95,8 @@ export class Watchdog {
   }
 
   /**
-   * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and end the process. So
-   * the thread gets them only if it cannot start without, because they may also be what finds its file.
+   * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and crash the process.
+   * So the thread gets them only if it cannot start without, because they may also be what finds its file.
    */
   #start(mayInterrupt: boolean, hasPreloads = false): Worker {
     const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };

@@ -13,7 +13,9 @@ import type { Task } from "../state/task-store.js";
 export class WorkIds {
   readonly #task: Task | undefined;
   readonly #random: Pick<Random, "uuid">;
-  /** Each name counts by itself, so a run that creates one more timer than before changes the id of no effect. */
+  /**
+   * Ordinals are counted per name, so a run that creates one more timer than before does not change any effect's id.
+   */
   #ordinals: Map<string, number> | undefined;
 
   /** For one run of this task, or of a call. */
@@ -22,12 +24,12 @@ export class WorkIds {
     this.#random = random;
   }
 
-  /** `name` tells the work from the other work of this run, such as `["start", "charge"]`. */
+  /** `name` distinguishes the work from the other work of this run, such as `["start", "charge"]`. */
   next(...name: readonly string[]): string {
     const task = this.#task;
     const seed = task?.provenance && (task.kind === TaskKind.Result ? task.label : task.provenance.seed);
     if (task === undefined || !seed) return this.#random.uuid();
-    // A reply has the seed of its ask, and `done` that of `failed`.
+    // A reply has the seed of its ask, and `done` has the same seed as `failed`.
     const input = JSON.stringify([seed, task.kind, task.type, task.key, task.name, ...name]);
     this.#ordinals ??= new Map();
     const ordinal = this.#ordinals.get(input) ?? 0;
