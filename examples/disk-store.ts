@@ -13,7 +13,7 @@ export interface Put {
 }
 
 /** A consistent view of the store: a read transaction of LMDB. */
-interface Moment {
+interface ReadView {
   readonly transaction: Transaction;
   readonly index: number;
 }
@@ -63,7 +63,7 @@ export class DiskStore implements OnDiskStateMachine {
     await this.#opened.root.flushed;
   }
 
-  prepareSnapshot(): Moment {
+  prepareSnapshot(): ReadView {
     const { root, meta } = this.#opened;
     const transaction = root.useReadTransaction();
     return { transaction, index: meta.get(INDEX, { transaction }) ?? 0 };
@@ -71,7 +71,7 @@ export class DiskStore implements OnDiskStateMachine {
 
   /** Writes lines of JSON: first the index, then the pairs. */
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    const { transaction, index } = prepared as Moment;
+    const { transaction, index } = prepared as ReadView;
     try {
       await sink.write(bytesOf(`${index}\n`));
       for (const { key, value } of this.#opened.pairs.getRange({ transaction })) {

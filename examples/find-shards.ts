@@ -7,20 +7,20 @@ import { ShardClient, ShardRegistry } from "drumline/client";
 import { bytesOf, textOf } from "./cluster.js";
 import { openDeployment } from "./deployment.js";
 
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const deployment = await openDeployment(fileURLToPath(new URL("./votes-app.js", import.meta.url)));
 try {
   const registry = await ShardRegistry.open(deployment.addresses.slice(0, 2));
   const client = new ShardClient(registry);
   await deployment.run("shard", "create", "--app", "votes", "--name", "lunch");
 
-  const { shardId } = await registry.waitFor({ app: "votes", name: "lunch" }, PATIENT);
+  const { shardId } = await registry.waitFor({ app: "votes", name: "lunch" }, LONG_TIMEOUT);
   console.log(`"lunch" is shard ${shardId} on ${registry.addressesOf(shardId).length} hosts`);
 
   // Within a session a vote counts once, even if its host dies before it can respond.
-  const session = await client.withSession(shardId, PATIENT);
+  const session = await client.withSession(shardId, LONG_TIMEOUT);
   const vote = async (dish: string): Promise<number> =>
-    (await session.propose(bytesOf(JSON.stringify(dish)), PATIENT)).value;
+    (await session.propose(bytesOf(JSON.stringify(dish)), LONG_TIMEOUT)).value;
   await vote("soup");
   const [leader = ""] = registry.addressesOf(shardId);
   deployment.kill(leader);
@@ -33,7 +33,7 @@ try {
     if (isCurrent && addresses.length === 3 && !addresses.includes(leader)) break;
   }
   console.log("the shard has three replicas again, none on the host that was killed");
-  const votes = await client.read(shardId, new Uint8Array(), { ...PATIENT, from: "nearest" });
+  const votes = await client.read(shardId, new Uint8Array(), { ...LONG_TIMEOUT, from: "nearest" });
   console.log(`the nearest replica says ${textOf(votes ?? new Uint8Array())}`);
   client.close();
   registry.close();

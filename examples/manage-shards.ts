@@ -10,14 +10,14 @@ import { MasterClient } from "drumline/client";
 import { kvApp } from "drumline/kv";
 import { openDeployment } from "./deployment.js";
 
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const deployment = await openDeployment(fileURLToPath(new URL("./votes-app.js", import.meta.url)));
 try {
   const masters = new MasterClient(deployment.master);
   // Without this rule the masters would move replicas to the new host themselves, and could get there first.
   const place = ["balance=off"];
-  const shards = await masters.createShards(10, { app: "kv", name: "orders", place, ...PATIENT });
-  const healthy = await masters.waitForShards(shards, PATIENT);
+  const shards = await masters.createShards(10, { app: "kv", name: "orders", place, ...LONG_TIMEOUT });
+  const healthy = await masters.waitForShards(shards, LONG_TIMEOUT);
   console.log(`${healthy.length} shards are ${healthy[0]?.state}`);
 
   const dataDir = path.join(deployment.directory, "own-host");
@@ -26,9 +26,9 @@ try {
   while (!(await masters.hosts()).some(({ hostId }) => hostId === host.hostId)) await setTimeout(200);
 
   const from = healthy[0]?.replicas.find(({ isLeader }) => !isLeader)?.hostId ?? "";
-  const { operationId } = await masters.moveReplica("orders-1", { from, to: host.hostId, ...PATIENT });
-  await masters.waitForOperation(operationId, PATIENT);
-  await masters.moveLeader("orders-1", host.hostId, PATIENT);
+  const { operationId } = await masters.moveReplica("orders-1", { from, to: host.hostId, ...LONG_TIMEOUT });
+  await masters.waitForOperation(operationId, LONG_TIMEOUT);
+  await masters.moveLeader("orders-1", host.hostId, LONG_TIMEOUT);
   const { leaderReplicaId, replicas } = await masters.shard("orders-1");
   const leader = replicas.find(({ replicaId }) => replicaId === leaderReplicaId);
   console.log(`this process leads orders-1: ${leader?.hostId === host.hostId}`);

@@ -90,7 +90,7 @@ export class Forwarder {
    */
   async forward<T>(refused: RefusedCall, call: (link: HostLink, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
-    if (metadata.get(FORWARDED).length > 0 || !isOfThisReplica(refusal)) throw refusal;
+    if (metadata.get(FORWARDED).length > 0 || !isLocalRefusal(refusal)) throw refusal;
     const { now, hostId, registry } = this.#options;
     const endMs = now() + (refused.timeoutMs || DEFAULT_TIMEOUT_MS);
     const hosts = (await registry.hostsOf(shardId)).filter((host) => host.hostId !== hostId);
@@ -113,7 +113,7 @@ export class Forwarder {
         const isGone = error.code === "DL_ERR_UNREACHABLE";
         if (isGone) this.#order.onUnreachable(link.address);
         if (error.code === "DL_ERR_TIMEOUT") this.#order.onTimeout(link.address, shardId);
-        if (!canRetryOnAnotherHost(error)) throw isGone ? lost(link.address, error) : error;
+        if (!canRetryOnAnotherHost(error)) throw isGone ? brokenConnectionError(link.address, error) : error;
         if (isOfShard(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
       }
     }
@@ -172,7 +172,7 @@ export class Forwarder {
     this.#callerLinks.set(metadata, links);
     let link = links.get(address);
     if (link === undefined) {
-      const passed = this.#marks();
+      const passed = this.#forwardingMetadata();
       passed.set(FOR_CALLER, "1");
       copyCaller(metadata, passed);
       link = new HostLink(this.#link(address).connection, passed);
@@ -190,13 +190,13 @@ export class Forwarder {
     let link = this.#links.get(address);
     if (link === undefined) {
       this.#access ??= new Access({ tls: this.#options.tls }, undefined, this.#options.network);
-      link = new HostLink(new Connection(address, this.#access, () => {}), this.#marks());
+      link = new HostLink(new Connection(address, this.#access, () => {}), this.#forwardingMetadata());
       this.#links.set(address, link);
     }
     return link;
   }
 
-  #marks(): Metadata {
+  #forwardingMetadata(): Metadata {
     const metadata = new Metadata();
     metadata.set(FORWARDED, this.#options.hostId);
     const deploymentId = this.#options.deploymentId?.() ?? 0;
@@ -206,12 +206,12 @@ export class Forwarder {
 }
 
 /** True if the refusal is caused by the local replica, or by its absence, and a retry here would not help. */
-function isOfThisReplica(refusal: unknown): boolean {
+function isLocalRefusal(refusal: unknown): boolean {
   if (!isOpError(refusal) || !canRetryOnAnotherHost(refusal)) return false;
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";
 }
 
 /** The connection broke during the call. The caller can still reach this host, so the error must not say otherwise. */
-function lost(address: string, { outcome, message }: OpError): OpError {
+function brokenConnectionError(address: string, { outcome, message }: OpError): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", `${address}, which had the forwarded call: ${message}`, { outcome });
 }

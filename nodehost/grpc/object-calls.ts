@@ -110,7 +110,7 @@ export class ObjectService {
     };
     const admitted =
       typeForBrowser(call.type) !== undefined
-        ? ofUser({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
+        ? asUserCall({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
         : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
     const { leaderReplicaId, leaderTerm } = this.#leaderOf(shardId);
@@ -175,7 +175,7 @@ export class ObjectService {
     }
     const named = decodeWatchQuery(query);
     if (typeForBrowser(named.type) !== undefined) {
-      const admitted = ofUser(named, metadata);
+      const admitted = asUserCall(named, metadata);
       const needsAuthorize = admitted.needsAuthorize === true;
       return this.#objects().watch(shardId, encodeWatchQuery(admitted), { ...options, needsAuthorize });
     }
@@ -212,14 +212,14 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
 }
 
 /** Returns the call that a web server makes in the name of a user. Throws unless the server may name callers. */
-function ofUser<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
+function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
   const type = typeForBrowser(call.type) ?? call.type;
   if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
     throw invalid("a browser client's call needs a caller, and an object or a collection");
   }
-  const isOfPage = call.isFromServer !== true;
-  return { ...call, type, needsSchema: isOfPage || call.needsSchema, needsAuthorize: isOfPage };
+  const isFromBrowser = call.isFromServer !== true;
+  return { ...call, type, needsSchema: isFromBrowser || call.needsSchema, needsAuthorize: isFromBrowser };
 }
 
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {

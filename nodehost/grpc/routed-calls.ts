@@ -17,7 +17,7 @@ import type {
 import type { Forwarder } from "./forwarder.js";
 
 type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<AnswerSent[Kind]>;
-type Elsewhere<T> = (link: HostLink, timeoutMs: number) => Promise<T>;
+type RemoteCall<T> = (link: HostLink, timeoutMs: number) => Promise<T>;
 
 const NOTHING = new Uint8Array(0);
 
@@ -122,7 +122,7 @@ export class RoutedCalls {
   #forward<T>(
     refusal: unknown,
     { request, limit }: { readonly request: OpenOnWire; readonly limit: CallLimit },
-    call: Elsewhere<T>,
+    call: RemoteCall<T>,
   ): Promise<T> {
     const { signal, metadata } = limit;
     const { timeoutMs, shardId } = request;

@@ -25,12 +25,12 @@ export type Priority = "urgent" | "background";
 
 const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.2 };
 /** The shortest slice, and the shortest time that timers can wait. */
-const LEAST_MS = 1;
+const SLICE_MIN_MS = 1;
 /**
  * The fraction of `silenceMaxMs` that a slice may take even if the rounds leave no time, so that the work makes
  * progress.
  */
-const ALWAYS = 1 / 32;
+const GUARANTEED_SHARE = 1 / 32;
 /** The weight of a new round in the mean, and the part of the longest round that is remembered after each slice. */
 const ROUNDS = { weight: 0.25, kept: 0.95 };
 /** Older rounds say nothing about the current load. */
@@ -157,7 +157,7 @@ export class Slicer {
     const pauseMs = this.#measureRound();
     if (!isUrgent && !isBackground) this.#state = "idle";
     else if (!isUrgent && pauseMs !== undefined) {
-      if (pauseMs < LEAST_MS) this.#schedule();
+      if (pauseMs < SLICE_MIN_MS) this.#schedule();
       else this.#pause = timers.after(pauseMs, () => this.#schedule());
     } else {
       if (!isUrgent || !isBackground) this.#urgentLeadMs = 0;
@@ -170,8 +170,8 @@ export class Slicer {
   }
 
   #lengthOf(share: number): number {
-    const safeMs = Math.max(ALWAYS * this.#silenceMaxMs, this.#silenceMaxMs - this.#longestRoundMs);
-    return Math.max(LEAST_MS, Math.min(safeMs, (this.#meanRoundMs * share) / (1 - share)));
+    const safeMs = Math.max(GUARANTEED_SHARE * this.#silenceMaxMs, this.#silenceMaxMs - this.#longestRoundMs);
+    return Math.max(SLICE_MIN_MS, Math.min(safeMs, (this.#meanRoundMs * share) / (1 - share)));
   }
 
   /**
@@ -187,7 +187,7 @@ export class Slicer {
     this.#longestRoundMs = Math.max(roundMs, ROUNDS.kept * this.#longestRoundMs);
     const owedMs = lastMs / SHARES.background - lastMs - this.#meanRoundMs;
     const pauseMs = Math.min(owedMs, PAUSE_ROUNDS * roundMs);
-    return pauseMs < Math.max(LEAST_MS, this.#meanRoundMs / 2) ? undefined : pauseMs - roundMs;
+    return pauseMs < Math.max(SLICE_MIN_MS, this.#meanRoundMs / 2) ? undefined : pauseMs - roundMs;
   }
 
   #end(): void {
@@ -197,8 +197,8 @@ export class Slicer {
     this.#lastMs = this.#endedMs - beganMs;
     this.calls.exclude(this.#lastMs);
     this.#seconds.add(this.#lastMs / 1_000);
-    // At least `LEAST_MS`, so that the priorities also take turns in simulated time.
-    this.#urgentLeadMs += ((priority === "urgent" ? 1 : -1) * Math.max(LEAST_MS, this.#lastMs)) / SHARES[priority];
+    // At least `SLICE_MIN_MS`, so that the priorities also take turns in simulated time.
+    this.#urgentLeadMs += ((priority === "urgent" ? 1 : -1) * Math.max(SLICE_MIN_MS, this.#lastMs)) / SHARES[priority];
     this.#schedule();
   }
 }

@@ -5,8 +5,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "old-work-counts-as-new",
     file: "nodehost/objects/run/method.ts",
-    find: "(provenance ?? stored)?.version || present",
-    replace: "Math.max((provenance ?? stored)?.version ?? 0, present)",
+    find: "(provenance ?? stored)?.version || current",
+    replace: "Math.max((provenance ?? stored)?.version ?? 0, current)",
     invariant: "work of an older version is booked in the wrong unit",
   },
   {

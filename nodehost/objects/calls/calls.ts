@@ -69,7 +69,7 @@ export interface CallParts {
   readonly slices: CallSlices;
 }
 
-const atOnce: LookUp = async (find) => find();
+const lookUpNow: LookUp = async (find) => find();
 
 /** A batch of one, which settles a promise. Only such a call can be an operation: its sender's role was checked. */
 class SingleCall implements Batch {
@@ -102,7 +102,7 @@ class SingleCall implements Batch {
     queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {
-    const { lookUp = atOnce } = this.#options;
+    const { lookUp = lookUpNow } = this.#options;
     for (const query of queries) {
       let hasRun = false;
       const answered = lookUp(() => {

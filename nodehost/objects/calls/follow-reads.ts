@@ -33,7 +33,7 @@ export class FollowRead {
   readonly #definition: ObjectDefinition;
   readonly #request: PageRequest;
   readonly #question: Question;
-  readonly #isOfGateway: boolean;
+  readonly #isFromGateway: boolean;
   readonly #isAdmitted: boolean;
   /** Tag of the state on which the caller was last allowed. */
   #allowedAt: string | undefined;
@@ -51,8 +51,8 @@ export class FollowRead {
     this.#definition = definition;
     this.#request = request;
     this.#question = { caller, key: request.key, name: request.collection };
-    this.#isOfGateway = needsAuthorize === true;
-    if (request.readers !== undefined) checkReaders(request.readers, this.#isOfGateway);
+    this.#isFromGateway = needsAuthorize === true;
+    if (request.readers !== undefined) checkReaders(request.readers, this.#isFromGateway);
     this.#isAdmitted = request.readers === undefined && rights.admits(definition, this.#question);
   }
 
@@ -93,7 +93,7 @@ export class FollowRead {
     const { tag, context } = this.#stateIn(machine);
     if (tag !== this.#allowedAt) this.#rights.demand(this.#definition, this.#question, context);
     this.#allowedAt = tag;
-    return this.#isOfGateway ? tag : undefined;
+    return this.#isFromGateway ? tag : undefined;
   }
 
   #stateIn(machine: ShardMachine) {
@@ -111,8 +111,8 @@ function countOf(readers: Readers): number {
 }
 
 /** The answer reveals who is authorized, so only a sender that may name callers can ask. */
-function checkReaders(readers: unknown, isOfGateway: boolean): void {
-  if (!isOfGateway) throw invalid("only a web server that serves pages can name the readers of follow");
+function checkReaders(readers: unknown, isFromGateway: boolean): void {
+  if (!isFromGateway) throw invalid("only a web server that serves pages can name the readers of follow");
   const areNames = (names: unknown): boolean =>
     Array.isArray(names) && [...names].every((name) => typeof name === "string" && name !== "");
   if (readers instanceof Map && [...readers.values()].every(areNames) && countOf(readers) <= PAGE_READERS_MAX) return;

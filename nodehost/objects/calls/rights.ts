@@ -42,7 +42,7 @@ export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
 export class Rights {
   readonly #application: Application;
   /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
-  readonly #readers = new Set<ObjectDefinition>();
+  readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
   /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
   readonly #probe: AuthorizeContext<Tree>;
@@ -57,7 +57,7 @@ export class Rights {
   }
 
   usesState(definition: ObjectDefinition): boolean {
-    return (definition.authorize?.length ?? 0) > 3 || this.#readers.has(definition);
+    return (definition.authorize?.length ?? 0) > 3 || this.#stateReaders.has(definition);
   }
 
   /** Returns true if the caller is allowed whatever the state is, and false if the state decides. Throws as `demand`. */
@@ -68,7 +68,7 @@ export class Rights {
     const verdict = this.#application.authorize(definition, question, this.#probe);
     // Ignore the verdict, even if `authorize` has caught the error of the probe.
     if (this.#probes !== probes) {
-      this.#readers.add(definition);
+      this.#stateReaders.add(definition);
       return false;
     }
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);

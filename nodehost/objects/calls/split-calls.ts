@@ -96,7 +96,7 @@ export class SplitCalls {
    */
   watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
     const { machine, peers, shardId } = this.#replica;
-    return opensLater(given.signal, async (signal) => {
+    return lazyWatch(given.signal, async (signal) => {
       const options = await this.wait("watch", { ...given, signal });
       if (verdictOf("watch", machine) !== "forwarded") return here(options);
       if (peers.watch === undefined) throw splitError(shardId);
@@ -126,7 +126,7 @@ export class SplitCalls {
  * This is not a generator, because a generator's `return` would queue behind a pending `next`, and it would keep the
  * last answer in memory.
  */
-function opensLater(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
+function lazyWatch(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
   return {
     [Symbol.asyncIterator]() {
       const left = new AbortController();

@@ -141,7 +141,7 @@ export class Application {
     const what = `${definition.name}.authorize`;
     this.#options.watchdog?.begin(what);
     try {
-      return atOnce(definition.authorize(caller, key, name, context), what) === true;
+      return requireSync(definition.authorize(caller, key, name, context), what) === true;
     } catch (thrown) {
       return isRefusal(thrown) ? false : { thrown };
     } finally {
@@ -194,7 +194,7 @@ export class Application {
         running,
         rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#rowWarnings),
       );
-      const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
+      const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
       result.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
@@ -377,7 +377,7 @@ export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: 
 export function indexValueOf(definition: ObjectDefinition, name: string, state: Tree): string {
   const what = `the value of index ${definition.name}.${name}`;
   const draft = new Draft(state, false, "an index function");
-  const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
+  const value = requireSync(definition.indexes?.[name]?.(draft.state as never), what);
   draft.checkDates();
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
@@ -416,7 +416,7 @@ function restorePrototype(before: readonly string[]): string | undefined {
   return added;
 }
 
-function atOnce(value: unknown, what: string): unknown {
+function requireSync(value: unknown, what: string): unknown {
   if (!isPromised(value)) return value;
   throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
@@ -451,7 +451,7 @@ export function stateOf(stored: Stored | undefined, definition: ObjectDefinition
   if (stored === undefined) return storedForm(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
-  const migrated = atOnce(
+  const migrated = requireSync(
     Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
     `${name}.migrate`,
   );

@@ -126,7 +126,7 @@ export class HeapBudgets {
   /** Followers count too: they hold the same work. */
   readonly #machines = new Set<Holder>();
   /** The part of the heap that the host may fill with each kind: what was free, and what this kind had. */
-  readonly #room: Sums;
+  readonly #availableBytes: Sums;
   #sums: Sums | undefined;
   #proposedBytes = 0;
 
@@ -134,13 +134,13 @@ export class HeapBudgets {
     this.#timers = timers;
     this.#limitBytes = heap.limitBytes();
     const usable = HEAP_SHARES.full * this.#limitBytes;
-    this.#room = byKind(() => usable);
+    this.#availableBytes = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
       // Decoded objects are evicted from the cache when work needs the memory.
       const neededBytes = liveBytes - this.#cacheBytes();
       // Counted bytes may lie outside of the heap, as large arguments do.
-      const room = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
-      Object.assign(this.#room, byKind(room));
+      const available = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
+      Object.assign(this.#availableBytes, byKind(available));
     });
   }
 
@@ -181,7 +181,7 @@ export class HeapBudgets {
   }
 
   #hostBytesMax(kind: ShardBudget): number {
-    return Math.max(SHARE_MIN * this.#limitBytes, KINDS[kind].share * this.#room[kind]);
+    return Math.max(SHARE_MIN * this.#limitBytes, KINDS[kind].share * this.#availableBytes[kind]);
   }
 
   #used(kind: ShardBudget): number {

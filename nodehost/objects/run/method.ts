@@ -110,8 +110,8 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 }
 
 /** The version of its type under which the work was stored. Below feature level 4 only its object knows one. */
-export function fromOf({ provenance }: Task, stored: Stored | undefined, present: number): number {
-  return (provenance ?? stored)?.version || present;
+export function fromOf({ provenance }: Task, stored: Stored | undefined, current: number): number {
+  return (provenance ?? stored)?.version || current;
 }
 
 /** The arguments after the context. Throws WrongArguments or MalformedError. */

@@ -8,7 +8,7 @@ import type { Random } from "../../../shared/env/env.js";
 import type { EffectOptions } from "../../../shared/objects/definition.js";
 import { NEVER_MS } from "../state/task-store.js";
 
-type Dice = Pick<Random, "int">;
+type RandomInts = Pick<Random, "int">;
 
 export interface Backoff {
   readonly minMs: number;
@@ -29,7 +29,7 @@ export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
 }
 
 /** Doubles with each earlier failure, and never leaves the bounds: at `maxMs` the jitter shortens it. */
-export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Dice): number {
+export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: RandomInts): number {
   const exactMs = backoffMs(minMs, maxMs, failures);
   const longestMs = Math.min(Math.floor(exactMs * SPREAD), maxMs);
   const shortestMs = Math.max(minMs, Math.min(exactMs, Math.ceil(longestMs / SPREAD)));
@@ -38,14 +38,14 @@ export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Dic
 }
 
 /** All tasks of one object get the same jitter, so that messages that have failed together run again in their order. */
-export function taskPauseMs(key: string, failures: number, random: Dice): number {
+export function taskPauseMs(key: string, failures: number, random: RandomInts): number {
   const hasJitter = random.int(2 ** 30) > 0;
   const share = hasJitter ? slotOf(`${failures} ${key}`) / SLOTS : 0;
   return pauseMs(TASK_BACKOFF, failures, { int: (count) => Math.floor(share * count) });
 }
 
 /** The time of the attempt after a `RetryAfter`. It stays before `NEVER_MS`, which marks a stopped task. */
-export function namedRetryAt(now: number, ms: number, random: Dice): number {
+export function namedRetryAt(now: number, ms: number, random: RandomInts): number {
   const jitterMs = random.int(Math.floor(Math.min(ms * NAMED_JITTER.share, NAMED_JITTER.maxMs)) + 1);
   return Math.min(now + Math.ceil(ms) + jitterMs, NEVER_MS - 1);
 }

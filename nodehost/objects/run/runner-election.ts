@@ -75,10 +75,14 @@ export class RunnerElection {
   review(): void {
     const { announced, written, replicaId } = this.#replica.machine;
     const others = [...announced].filter(([id]) => id !== replicaId);
-    const preferred = others.filter(([, other]) => goesFirst(other.versions, this.#own, written)).map(([id]) => id);
+    const preferred = others
+      .filter(([, other]) => takesPrecedence(other.versions, this.#own, written))
+      .map(([id]) => id);
     // A host that closes may be about to be rolled back, so it does not begin to migrate.
     if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
-    this.#standsInFor = others.filter(([, other]) => goesFirst(this.#own, other.versions, written)).map(([id]) => id);
+    this.#standsInFor = others
+      .filter(([, other]) => takesPrecedence(this.#own, other.versions, written))
+      .map(([id]) => id);
     this.#replica.keepLevel(this.#replica.machine.level);
     this.#job.wake();
   }
@@ -212,7 +216,7 @@ export class RunnerElection {
  * True if code with versions `a` takes precedence over code with `b` as the runner: `a` can read all written states,
  * and `b` either cannot or is newer.
  */
-function goesFirst(a: Versions, b: Versions, written: Versions): boolean {
+function takesPrecedence(a: Versions, b: Versions, written: Versions): boolean {
   return !hasLower(a, written) && (hasLower(b, written) || (hasLower(a, b) && !hasLower(b, a)));
 }
 

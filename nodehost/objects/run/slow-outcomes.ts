@@ -15,7 +15,7 @@ const PAUSE_MS = 20;
  * Transient errors during an election. A proposal that a snapshot from the new leader has overtaken ends with a
  * timeout.
  */
-const PASSING: readonly ErrorCode[] = [
+const TRANSIENT_CODES: readonly ErrorCode[] = [
   "DL_ERR_DROPPED",
   "DL_ERR_NOT_LEADER",
   "DL_ERR_SHARD_NOT_READY",
@@ -43,7 +43,7 @@ export function proposeAcrossTerms(
     const { error } = result;
     if (error?.outcome === "unknown") uncertain = result;
     const end = (): void => settled(result.result?.value === 0 ? result : (uncertain ?? result));
-    if (error === undefined || !PASSING.includes(error.code) || env.now() >= endMs) end();
+    if (error === undefined || !TRANSIENT_CODES.includes(error.code) || env.now() >= endMs) end();
     else env.timers.after(PAUSE_MS, () => (isClosed() ? end() : propose()));
   };
   const propose = (): void => replica.propose(entry, timeoutMs, onResult, onlyDeletes);

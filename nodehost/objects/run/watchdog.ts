@@ -71,8 +71,8 @@ export class Watchdog {
   }
 
   /** Signals that the event loop is running. With `false`, no further beats are expected. */
-  beat(goesOn: boolean): void {
-    Atomics.store(this.#fields, Shared.Beats, goesOn ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
+  beat(expectsMore: boolean): void {
+    Atomics.store(this.#fields, Shared.Beats, expectsMore ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
   }
 
   close(): void {
