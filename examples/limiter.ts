@@ -1,5 +1,5 @@
 /**
- * A replicated object that limits how often something may be done: five times at once, then once a minute. Hosts run it
+ * A replicated object that limits how often something may be done: a burst of five, then once a minute. Hosts run it
  * (`drumline nodehost --app-module limiter.js`), and rate-limiter.ts calls it.
  */
 import { defineObject, Refusal } from "drumline/objects";
