@@ -75,7 +75,7 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
 
 const QUOTE = 'a value that begins with one of @ ` % * & ! must be in quotes: "…"';
 
-/** Own messages for parser errors, because the parser's messages may quote the file. */
+/** Replacements for the parser's error messages, which may quote the file. */
 const REASONS: Readonly<Partial<Record<Yaml.ErrorCode, string>>> = {
   BAD_SCALAR_START: QUOTE,
   TAG_RESOLVE_FAILED: QUOTE,

@@ -90,7 +90,10 @@ function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, strin
   }
 }
 
-/** Flags and variables that only the other kind of process knows. The file may have them, as both kinds read it. */
+/**
+ * Warns about flags and variables that only the other kind of process knows. The file may contain such settings,
+ * because masters and hosts share it.
+ */
 function ofOtherKind(kind: ProcessKind, layers: readonly Layer[], origins: object): string[] {
   const other = kind === "master" ? "hosts" : "masters";
   return layers
@@ -119,8 +122,8 @@ function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
 const OTHER_ENV = /^DRUMLINE_(CONFIG|MASTER|TOKEN|JSON|TEST_.*)$/;
 
 /**
- * True for variables that Kubernetes sets for a Service whose name begins with "drumline". A plain port number is a
- * mistake of the user instead.
+ * True for variables that Kubernetes sets for a Service whose name begins with "drumline". A `_PORT` variable with a
+ * plain number is not one of them, and is reported as a mistake.
  */
 function isOfService(name: string, value: string): boolean {
   if (/_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_(TCP|UDP|SCTP)/.test(name)) return true;

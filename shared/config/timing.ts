@@ -15,9 +15,11 @@ export interface ControlTiming {
   readonly suspectMs: number;
   /** After this silence the host counts towards an outage, and operations that need it wait. */
   readonly disconnectedMs: number;
-  /** After this silence, and if shard leaders miss the host too, its replicas are replaced. */
+  /** After this silence, and if shard leaders cannot reach the host either, its replicas are replaced. */
   readonly downMs: number;
-  /** Time for which a leader must have missed a host to count as evidence that it is down. */
+  /**
+   * How long a shard leader must have been unable to reach a host before that counts as evidence that the host is down.
+   */
   readonly peerEvidenceMs: number;
   /** A new leading master plans nothing during this time, unless at most one machine is silent and shards have leaders. */
   readonly warmUpMs: number;

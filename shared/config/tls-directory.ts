@@ -1,7 +1,7 @@
 /**
- * Finds the files that the setting `tlsDir` stands for. The directory holds the files of one machine or caller, or is the
- * one that `drumline certificates` has made, with such a directory for each. Commands load this file, so it must stay
- * small.
+ * Finds the files that the setting `tlsDir` stands for. The directory either holds the files of one machine or caller,
+ * or is the output of `drumline certificates`, which has a subdirectory for each. Commands load this file, so it must
+ * stay small.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -19,8 +19,8 @@ export interface TlsFiles {
 }
 
 /**
- * The files for the machine with this name, or without a name for a command. A command takes the certificate `admin`,
- * or else the only one. Throws DL_ERR_INVALID_CONFIG.
+ * Returns the files of `machine`. Without a machine the caller is a CLI command, which uses the certificate `admin`, or
+ * else the only certificate. Throws DL_ERR_INVALID_CONFIG.
  */
 export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
   const names = namesIn(directory);
@@ -57,7 +57,7 @@ function holdsCertificate(directory: string): boolean {
   try {
     return readdirSync(directory).includes(CERTIFICATE);
   } catch {
-    // A file, or the directory of another user.
+    // The path is a file, or a directory of another user.
     return false;
   }
 }

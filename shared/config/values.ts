@@ -66,7 +66,7 @@ export const bandwidth = form((value) => {
   return typed === "0" ? 0 : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORM}`));
 });
 
-/** A count from 1 on, or "auto". */
+/** A count of at least 1, or "auto". */
 export function countOrAuto(max: number) {
   const count = integer(1, max);
   return form((value) => {

@@ -1,5 +1,5 @@
 /**
- * Finds settings that are valid, but have no effect or another one than their author probably expects.
+ * Finds settings that are valid, but have no effect, or probably not the effect that their author expects.
  *
  * Invariant: a warning changes nothing. A process that has started with a setting must start with it again, and find
  * its data where it left it.
@@ -18,7 +18,7 @@ const NEEDS: Readonly<Record<string, string>> = {
 
 /** `$HOME`, `${HOME}`, `$(HOME)` of Kubernetes, `%HOME%`, and `~` or `~user` at the beginning. */
 const VARIABLE = /\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%|^~[^/]*/;
-/** Only YAML knows comments behind a value; files of variables for Docker and systemd do not. */
+/** YAML allows a comment after a value, but the environment files of Docker and systemd do not. */
 const COMMENT = /\s#/;
 const SECOND_PAIR = /(^|\s)[\w./-]+=/;
 
@@ -70,7 +70,7 @@ function labelWarnings(labels: Readonly<Record<string, string>>): string[] {
     .map(([key, value]) => `gives the one label ${key} the value ${JSON.stringify(value)}: separate labels by commas`);
 }
 
-/** An explicit address of the API or of HTTP is bound as it is. */
+/** `listenHost` does not apply to an explicit API or HTTP address. */
 function unboundAddresses(config: Configs[ProcessKind]): string[] {
   return (["apiAddress", "httpAddress"] as const).flatMap((key) => {
     const address = config[key];
