@@ -38,7 +38,9 @@ export interface Timers {
   soon(call: () => void): TimerHandle;
 }
 
-/** Resolves after `forMs`. If the signal aborts first, it resolves at once, or rejects with `abortError()` if given. */
+/**
+ * Resolves after `forMs`. If the signal aborts first, it resolves immediately, or rejects with `abortError()` if given.
+ */
 export function pause(
   timers: Pick<Timers, "after">,
   forMs: number,
@@ -84,7 +86,7 @@ export interface Histogram {
 }
 /** Labels of a metric and their values. */
 export type MetricLabels = Readonly<Record<string, string>>;
-/** One series of a metric, with its present value. */
+/** One series of a metric, with its current value. */
 export interface MetricSample {
   /** For the series of a histogram: "_bucket", "_sum" or "_count". */
   readonly suffix?: string;
@@ -135,27 +137,27 @@ export interface Env {
   readonly crc32: Crc32;
   /** Memory of this process, if known. Only for display. */
   rssBytes?(): number;
-  /** Processor time that this process has used so far, if known. */
+  /** CPU time that this process has used so far, if known. */
   cpuMs?(): TimeMs;
-  /** The heap of this process, if known. The budgets of objects follow its size. */
+  /** The heap of this process, if known. The memory budgets of objects are derived from its size. */
   readonly heap?: Heap | undefined;
 }
 
-/** The part of a process's heap in which lasting data lives. */
+/** The old generation of a process's heap, which holds long-lived data. */
 export interface Heap {
-  /** The size at which the process ends. */
+  /** The size at which the process crashes. */
   limitBytes(): number;
-  /** Calls after each full garbage collection with the size of what is left, until canceled. */
+  /** Calls after each full garbage collection with the size of the live data, until canceled. */
   onCollected(call: (liveBytes: number) => void): TimerHandle;
-  /** The present size, with the garbage. Cheap to call. */
+  /** The current size, including garbage. Cheap to call. */
   usedBytes?(): number;
-  /** The present size of its pages, with their gaps. Cheap to call. */
+  /** The current size of the heap's pages, including unused space in them. Cheap to call. */
   pageBytes?(): number;
   /** The memory of the whole process. */
   readonly process?: {
-    /** The memory of its container, or else of the machine. */
+    /** The container's memory limit, or else the machine's memory. */
     limitBytes(): number;
-    /** Near the limit it leaves out mapped files, which the kernel can drop. Cheap to call. */
+    /** The resident memory. Near the limit it excludes mapped files, which the kernel can drop. Cheap to call. */
     residentBytes(): number;
   };
   /** Begins a full garbage collection, and returns before it ends. */

@@ -1,4 +1,4 @@
-/** The application's `onError`, and the one way in which it is called. */
+/** The application's `onError`, and the wrapper through which it is always called. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { inEmptyContext } from "../patches/empty-context.js";
 import { describeThrown } from "../text/thrown.js";
@@ -33,7 +33,7 @@ export interface ErrorSource {
   /** Set if an effect gets no further attempt. */
   readonly isFinal?: true;
   /**
-   * Of a stray error: the effect in whose async context it was thrown, such as "order.charge.run". The effect may only
+   * For a stray error, the effect in whose async context it was thrown, such as "order.charge.run". The effect may only
    * have opened the connection on which other code has failed.
    */
   readonly contextOf?: string;
@@ -52,7 +52,7 @@ export interface ErrorSource {
  */
 export type ErrorHandler = (error: unknown, source: ErrorSource) => unknown;
 
-/** True in the timers and promises that `onError` has made. */
+/** True inside timers and promises that `onError` has created. */
 export function isInHandler(): boolean {
   return IN_HANDLER.getStore() === true;
 }

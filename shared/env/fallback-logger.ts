@@ -1,6 +1,6 @@
 /**
- * Stands in for the logger of an application that has given none. It prints on stderr what nobody else would see: errors,
- * and the warnings about one object or method. Everything else stays silent.
+ * The logger for an application that has not passed one. It prints on stderr what nobody else would see: errors, and
+ * the warnings about one object or method. Everything else stays silent.
  */
 import { stackOf } from "../text/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
@@ -39,7 +39,7 @@ export function createFallbackLogger(
     [FALLBACK]: true,
     warn(fields, message) {
       if ("runMs" in fields) {
-        // A slow call has not failed, so it is no reason to print a key, which is often an email address.
+        // A slow call has not failed, so its key is omitted: keys are often email addresses.
         if (Number(fields.runMs) >= HARMFUL_RUN_MS) print({ ...common, ...fields, key: undefined }, message);
       } else if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
     },
@@ -49,7 +49,7 @@ export function createFallbackLogger(
   return withFields({});
 }
 
-/** Callers choose keys, and may choose the text of an error, so neither may control the terminal. */
+/** Escapes control characters, because callers choose keys and may choose error messages. */
 function printable(line: string): string {
   return line.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }

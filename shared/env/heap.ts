@@ -1,4 +1,4 @@
-/** Measures the heap of this process, for budgets that must refuse work before V8 ends the process. */
+/** Measures the heap of this process, for budgets that must refuse work before V8 crashes the process. */
 import { readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics } from "node:v8";
@@ -7,9 +7,9 @@ import { resourceLimits } from "node:worker_threads";
 import type { Heap, Logger } from "./env.js";
 
 const MIB = 1024 * 1024;
-/** Without flags, the old generation has at least this part of both generations. */
+/** Without flags, the old generation has at least this fraction of the whole heap. */
 const OLD_SHARE = 0.9;
-/** The share of the memory that old generations may have together. A process needs the rest. */
+/** The share of the memory that old generations may have together. The processes need the rest outside their heaps. */
 const HEAPS_SHARE = 0.75;
 /** The young generation has three semi-spaces. Without a flag, V8 chooses their size, up to this one. */
 const SEMI_SPACES = 3;
@@ -20,7 +20,8 @@ export function oldGenerationBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
   const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
-  // The program may have changed NODE_OPTIONS for its children, so a flag counts only if it can be true.
+  // The program may have changed NODE_OPTIONS for its children, so a flag counts only if it is consistent with the
+  // actual limit.
   if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
   // V8 may round the size of a semi-space up to a power of two.
   const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
@@ -43,7 +44,7 @@ export function memoryLimitBytes(): number {
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 }
 
-/** Only Linux tells which part is not mapped files. */
+/** The resident memory without mapped files. Only Linux reports it. */
 function anonymousBytes(): number | undefined {
   try {
     const kib = /^RssAnon:\s*(\d+)/m.exec(readFileSync("/proc/self/status", "latin1"))?.[1];
@@ -94,7 +95,10 @@ export const realHeap: Heap = {
 
   process: processMemory(),
 
-  /** The only public way to a collection that needs no flag of V8, and marks in slices instead of stopping the process. */
+  /**
+   * This is the only public API that starts a collection without a V8 flag. It marks incrementally, so it does not
+   * stall the process.
+   */
   collect() {
     measureMemory({ execution: "eager" }).catch(() => {});
   },

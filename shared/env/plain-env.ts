@@ -1,6 +1,6 @@
 /**
  * The part of a real process's Env that is plain JavaScript. Clients use only this, because bundlers fail on the native
- * code that real-env.ts names. Its timers do not keep the process alive; sockets and files do.
+ * code that real-env.ts imports. Its timers do not keep the process alive; sockets and files do.
  */
 import { randomBytes, randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
@@ -16,7 +16,9 @@ export function createPlainEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "
   };
 }
 
-/** Resolves after `ms`, or at once when the signal aborts. Unlike the timers of an Env, it keeps the process alive. */
+/**
+ * Resolves after `ms`, or immediately when the signal aborts. Unlike the timers of an Env, it keeps the process alive.
+ */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return pause(REAL_CLIENT_ENV.timers, ms, signal);
 }
