@@ -21,7 +21,7 @@ export interface InstancesOptions {
    * returns something with a method `close`, usually the NodeHost that `instance.openHost` opens.
    */
   readonly module: URL;
-  /** Number of instances, from 1 on. "auto" (default): one for each core, one fewer from three cores on. */
+  /** Number of instances, at least 1. "auto" (default): one for each core, one fewer from three cores on. */
   readonly count?: number | "auto";
   /** Logs restarts. Default: no log. Errors of `start` go to stderr. */
   readonly logger?: Logger;
@@ -44,13 +44,13 @@ export interface Instances {
    * none is started again.
    */
   readonly ready: Promise<void>;
-  /** Stops all instances in order, and ends those that take longer than a minute. */
+  /** Shuts all instances down gracefully, and kills those that take longer than a minute. */
   close(): Promise<void>;
 }
 
 /**
- * Starts the instances. One that ends is started again, after a pause that grows with each failure. They stop in order
- * when this process ends. Throws DL_ERR_INVALID_CONFIG.
+ * Starts the instances. An instance that exits is restarted, after a pause that grows with each failure. They shut down
+ * gracefully when this process exits. Throws DL_ERR_INVALID_CONFIG.
  */
 export function startInstances(options: InstancesOptions): Instances {
   const { module, count: wanted = "auto", logger } = options;

@@ -5,7 +5,7 @@ import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
 import { parseFromInstance, type ToInstance } from "./messages.js";
 
 export interface ChildExit {
-  /** Null if a signal ended the process. */
+  /** Null if a signal killed the process. */
   readonly code: number | null;
   readonly signal: string | null;
 }
@@ -52,7 +52,7 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     hasExited = true;
   };
   child.once("exit", (code, signal) => exited({ code, signal }));
-  // "error" also follows a message that could not be sent, because the process is ending.
+  // "error" also follows a message that could not be sent, because the process is exiting.
   child.on("error", () => {
     if (child.pid === undefined) exited({ code: null, signal: null });
   });

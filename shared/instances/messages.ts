@@ -2,7 +2,7 @@
 import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError } from "../errors.js";
 
 export interface StartMessage {
-  /** Number of the instance, from 1 on. */
+  /** The instance number, starting at 1. */
   readonly instance: number;
   readonly count: number;
   /** Input of the program, for example its settings. */

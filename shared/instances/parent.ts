@@ -7,13 +7,13 @@ export interface Parent extends StartMessage {
   readonly notReady: readonly number[];
   /** `facts` go to `onReady` of the supervisor. */
   sendReady(facts?: unknown): void;
-  /** While an instance is behind, it is among `notReady` also after `sendReady`. */
+  /** While an instance is catching up, it stays in `notReady`, even after `sendReady`. */
   sendBehind(isBehind: boolean): void;
-  /** Tells the parent why this instance did not start. Resolves when the process may end. */
+  /** Tells the parent why this instance did not start. Resolves when the process may exit. */
   sendFailure(error: unknown): Promise<void>;
 }
 
-/** Waits for the first message of the parent. Rejects if there is no parent, or if it ends. */
+/** Waits for the first message of the parent. Rejects if there is no parent, or if it exits. */
 export async function awaitParent(): Promise<Parent> {
   const orphaned = (): OpError =>
     new OpError("DL_ERR_INVALID_OPERATION", "this program runs one of several instances: their parent starts it");
@@ -39,7 +39,7 @@ export async function awaitParent(): Promise<Parent> {
   };
 }
 
-/** Resolves even if the parent has ended. */
+/** Resolves even if the parent has exited. */
 function send(message: FromInstance): Promise<void> {
   return new Promise((resolve) => {
     if (process.connected === true && process.send !== undefined) process.send(message, () => resolve());

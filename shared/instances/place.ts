@@ -26,7 +26,9 @@ export function instancePort(port: number, instance: number): number {
   return port === 0 ? 0 : port + PORT_STEP * (instance - 1);
 }
 
-/** `host:port` of an instance. Returns other texts unchanged; opening them fails with an error that names them. */
+/**
+ * `host:port` of an instance. Returns an invalid address unchanged; opening it fails with an error that names it.
+ */
 export function instanceAddress(address: string, instance: number): string {
   const parsed = parseHostPort(address);
   return parsed === undefined ? address : hostPortText(parsed.host, instancePort(parsed.port, instance));

@@ -1,5 +1,5 @@
 /**
- * Runs several instances of a program, each in a process of its own, and starts an instance again that ended.
+ * Runs several instances of a program, each in a process of its own, and restarts any instance that exits.
  *
  * Invariants: an instance never runs twice. The pause before a restart doubles with each failure, up to a limit. After
  * `stop` nothing is started.
@@ -42,14 +42,14 @@ interface Instance {
 export class Supervisor {
   /**
    * Resolves when all instances are ready for the first time. Rejects if every instance failed before any was ready:
-   * then the cause is the same for all, and nothing is started again.
+   * then they probably share one cause, and none is restarted.
    */
   readonly ready: Promise<void>;
   readonly #options: SupervisorOptions;
   readonly #instances: readonly Instance[];
   /** Settles `ready`. */
   #settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
-  /** Called when the last process has ended after `stop`. */
+  /** Called when the last process has exited after `stop`. */
   #onStopped: (() => void) | undefined;
   #isStopping = false;
   #wasReady = false;
