@@ -17,7 +17,7 @@ export type Certificates = Watched<keyof ClientCertificateFiles, Material>;
 
 /**
  * Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. `name` is the
- * name or address by which peers reach this process; a certificate without it is logged.
+ * name or address by which peers reach this process; a warning is logged if the certificate lacks it.
  */
 export function openCertificates(
   files: ClientCertificateFiles,

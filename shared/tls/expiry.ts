@@ -1,4 +1,4 @@
-/** Follows when the certificate of this process and its CA expire, for reports and for a metric. */
+/** Tracks when the certificate of this process and its CA expire, for reports and for a metric. */
 import { type Env, silentLogger } from "../env/env.js";
 import type { CertificateExpiry } from "../types/control.js";
 import { type Certificates, openCertificates } from "./certificates.js";
@@ -25,7 +25,7 @@ export class ExpiryWatch {
     this.close = this.#certificates.follow(publish);
   }
 
-  /** Why changed files of the certificate are not in use. Undefined if they are. */
+  /** Why the changed certificate files were rejected. Undefined if they are in use. */
   get refusal(): string | undefined {
     return this.#certificates.refusal;
   }

@@ -48,8 +48,8 @@ export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_
 }
 
 /**
- * Returns the identity of a certificate, whose chain must already be verified. Undefined if it has the prefix of a
- * role, but no valid role.
+ * Returns the identity of a certificate, whose chain must already be verified. Undefined if an organizational unit has
+ * the role prefix, but names no valid role.
  */
 export function callerOf(certificate: Shown): Caller | undefined {
   const { CN, OU } = certificate.subject;

@@ -90,7 +90,7 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
 
 /**
  * Follows the issuers of the first certificate up to the root. A CA that has signed none of them does not count, such
- * as the old one during a change of CAs. Of a CA that was issued again with the same key, the later expiry counts.
+ * as the old CA during a rotation. If a CA was reissued with the same key, the later expiry counts.
  */
 function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): number {
   const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
@@ -129,7 +129,7 @@ export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certi
   return issuers.filter(({ ca }) => ca);
 }
 
-/** True if a certificate that a handshake has verified still leads to one of the CAs, through `intermediates`. */
+/** True if a certificate that a handshake has verified still chains to one of the CAs, through `intermediates`. */
 export function isTrusted(
   { raw }: { readonly raw: Buffer },
   intermediates: readonly X509Certificate[],

@@ -71,12 +71,12 @@ export class MessageKeys {
     return { certificates, signature: sign(digestOf(key), text, key) };
   }
 
-  /** Returns "" if a host or master of the deployment signed the text, otherwise the reason for people. */
+  /** Returns "" if a host or master of the deployment signed the text, otherwise a readable reason. */
   whyUnverified(text: Uint8Array, { certificates, signature }: Signature): string {
     const bytes = Buffer.concat(certificates).toString("latin1");
     const nowMs = this.#env.wallClockMs();
     const known = this.#trusted.get(bytes);
-    // When a certificate of the chain has ended, a renewed copy of it may take its place.
+    // When a certificate of the chain has expired, a renewed copy of it may take its place.
     const isCurrent = known !== undefined && known.fromMs <= nowMs && nowMs <= known.untilMs;
     const trusted = isCurrent ? known : checkChain(certificates, this.#own.authorities, nowMs);
     if (typeof trusted === "string") return trusted;
@@ -102,7 +102,7 @@ function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: Material)
   return { key: createPrivateKey(key), certificates, authorities: certificatesOf("caFile", "", ca) };
 }
 
-/** Returns the reason as a text if the certificate is not trusted. */
+/** Returns the reason as a string if the certificate is not trusted. */
 function checkChain(
   certificates: readonly Uint8Array[],
   authorities: readonly X509Certificate[],

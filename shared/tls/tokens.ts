@@ -59,7 +59,7 @@ function tableOf(path: string, text: string): TokenTable {
     if (token.length < TOKEN_CHARS_MIN) {
       refuse(`a token of ${token.length} characters`, `at least ${TOKEN_CHARS_MIN}, such as \`openssl rand -hex 32\``);
     }
-    // Quotes around a token are rarely part of it. Callers may show it with or without them.
+    // Quotes around a token are rarely part of it. Callers may send it with or without them.
     const plain = /^(["']).+\1$/.test(token) ? token.slice(1, -1) : token;
     for (const accepted of [token, plain]) table.set(hashOf(accepted), { name, role, isHost: false });
   }

@@ -67,7 +67,7 @@ export class Watched<Name extends string, T> {
     this.#setRefusal(undefined);
   }
 
-  /** Says for people why the present files are not in use. Undefined if they are. */
+  /** A readable reason why the current files were rejected. Undefined if they are in use. */
   get refusal(): string | undefined {
     return this.#refusal;
   }
