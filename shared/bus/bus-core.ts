@@ -27,7 +27,10 @@ export interface BusLink {
   send(subject: string, reply: string | undefined, frame: Uint8Array): void;
   subscribe(sid: number, pattern: string): void;
   unsubscribe(sid: number): void;
-  /** Calls `done` when the broker has handled all that was sent, and its refusals have arrived; never if the link is lost. */
+  /**
+   * Calls `done` when the broker has handled all that was sent, and any errors for it have arrived; never if the link
+   * is lost.
+   */
   flush(done: () => void): void;
 }
 

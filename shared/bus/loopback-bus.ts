@@ -1,5 +1,5 @@
 /**
- * A bus without a broker, for a master and a host in one process. Both use the same one. As with a broker, a message
+ * A bus without a broker, for a master and a host in one process. They share one instance. As with a broker, a message
  * arrives in a later turn of the event loop, in order, and also at the subscriptions of its sender.
  */
 import { LIMITS } from "../limits.js";
@@ -7,7 +7,7 @@ import { BusCore, type BusCoreOptions } from "./bus-core.js";
 import type { Bus } from "./port.js";
 import { subjectMatches } from "./subjects.js";
 
-/** The bus is connected at once, and stays so until it is closed. */
+/** The bus is connected immediately, and stays so until it is closed. */
 export function createLoopbackBus(env: BusCoreOptions["env"]): Bus {
   const patterns = new Map<number, string>();
   const core = new BusCore({ env, onClose: async () => patterns.clear() });

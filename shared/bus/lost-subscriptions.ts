@@ -3,14 +3,17 @@
  * configuration denies them.
  *
  * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
- * that keeps refusing never makes the bus look sound. Attempts continue for as long as one is lost.
+ * that keeps refusing never makes the bus look healthy. Attempts continue for as long as one is lost.
  */
 import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 
 export interface LostSubscriptionsOptions {
   readonly env: Pick<Env, "timers" | "random" | "logger">;
-  /** Subscribes again, and calls `handled` after any refusal. Does nothing without a connection. */
+  /**
+   * Subscribes again, and calls `handled` once the broker has had its chance to refuse. Does nothing without a
+   * connection.
+   */
   readonly resubscribe: (sids: readonly number[], handled: () => void) => void;
   /** Called when the first subscription is lost, and when none is lost any more. */
   readonly onChange: () => void;
@@ -55,7 +58,7 @@ export class LostSubscriptions {
     if (isFirst) onChange();
   }
 
-  /** Must also be called for a new connection, because an attempt on the last one is never answered. */
+  /** Must also be called for a new connection, because an attempt on the previous connection is never answered. */
   retry(): void {
     this.#cancelTimer();
     if (this.#lost.size === 0) return;

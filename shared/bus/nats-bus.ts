@@ -5,10 +5,10 @@
  * them in a stale burst, cannot be closed before the first connection, and stops permanently if a server refuses the
  * credentials.
  *
- * Invariants: there is one attempt or connection at a time, except that `move` makes the next connection before it ends
- * the last. Attempts continue until `close`, with a random delay of 0.2 to 2 s. `close` leaves no socket or timer behind,
- * even if the broker hangs. Bytes waiting for the broker are limited by LIMITS.sendBufferBytesMax. Losing the broker logs
- * one warning, and reconnecting logs one message.
+ * Invariants: there is one attempt or connection at a time, except that `move` opens the next connection before it
+ * closes the current one. Attempts continue until `close`, with a random delay of 0.2 to 2 s. `close` leaves no socket
+ * or timer behind, even if the broker hangs. Bytes waiting for the broker are limited by LIMITS.sendBufferBytesMax.
+ * Losing the broker logs one warning, and reconnecting logs one message.
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
@@ -162,7 +162,7 @@ class Connector {
     }
   }
 
-  /** Runs beside the attempts, so that it delays neither them nor `close`. */
+  /** Runs concurrently with the connection attempts, so that it delays neither them nor `close`. */
   async #findServers(): Promise<void> {
     const { findServers } = this.#options;
     if (findServers === undefined || this.#isFinding || this.#abort.signal.aborted) return;
@@ -255,8 +255,8 @@ class Connector {
   }
 
   /**
-   * The delay grows after each failure and is random, so that clients do not all reconnect to a restarted broker at
-   * once.
+   * The delay grows after each failure and is random, so that clients do not all reconnect to a restarted broker at the
+   * same moment.
    */
   async #pause(): Promise<void> {
     if (this.#abort.signal.aborted) return;

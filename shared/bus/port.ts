@@ -26,7 +26,7 @@ export interface BusSubscription {
  * disconnect).
  */
 export interface BusStatus {
-  /** True if the bus can hear: it has a connection, and has lost no subscription. */
+  /** True if the bus can receive: it has a connection, and has lost no subscription. */
   readonly connected: boolean;
   /** The subject of a subscription that the broker refuses on an open connection. The bus can still send meanwhile. */
   readonly lostSubscription?: string;
@@ -66,8 +66,8 @@ export interface Bus {
   /** Resolves when the bus has a connection. Rejects with DL_ERR_TIMEOUT or DL_ERR_CLOSED. */
   ready(options: RequestOptions): Promise<void>;
   /**
-   * Begins to change to the next server that answers, and stays connected meanwhile. Open requests reject with
-   * DL_ERR_BUS_LOST at the change. False if there is no connection, no other server, or a move in progress.
+   * Starts switching to the next server that answers, and stays connected meanwhile. Open requests reject with
+   * DL_ERR_BUS_LOST at the switch. False if there is no connection, no other server, or a move in progress.
    */
   move?(): boolean;
   /** Closes the bus. Idempotent. Open requests reject with DL_ERR_CLOSED. */

@@ -1,4 +1,4 @@
-/** When a process that hears nobody moves to another server. */
+/** When a process that receives no messages moves to another server. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";

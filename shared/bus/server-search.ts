@@ -1,9 +1,10 @@
 /**
- * Moves a process that hears nobody to another NATS server. Servers do not relay over a third one, so one cut link
- * between two of them separates their clients, although each connection works.
+ * Moves a process that receives no messages from its peers to another NATS server. NATS does not relay messages through
+ * a third server, so one broken route between two servers separates their clients, although every client is connected.
  *
- * Invariants: a process that hears its peers stays where it is. The time between two moves is random, and doubles after
- * each round, so that processes that look for each other do not move in step, and a lasting silence costs little.
+ * Invariants: a process that receives its peers' messages stays where it is. The time between two moves is random, so
+ * that two processes that are searching for each other do not move in lockstep. It doubles after each round, so that a
+ * long outage causes few reconnects.
  */
 import type { Env } from "../env/env.js";
 import type { Bus } from "./port.js";
@@ -20,14 +21,17 @@ export class ServerSearch {
   #moves = 0;
   #nextMs = Number.NEGATIVE_INFINITY;
 
-  /** `missed` names those whom the process expects to hear, for the log. */
+  /** `missed` names the expected senders, for the log. */
   constructor(bus: Pick<Bus, "move">, env: Pick<Env, "now" | "random" | "logger">, missed: string) {
     this.#bus = bus;
     this.#env = env;
     this.#missed = missed;
   }
 
-  /** Must be called regularly. `timeoutMs` is the silence after which the process moves, and the least time it stays. */
+  /**
+   * Must be called regularly. `timeoutMs` is the silence after which the process moves, and the minimum time that it
+   * stays on a server.
+   */
   look(silentMs: number, timeoutMs: number): void {
     const { now, random, logger } = this.#env;
     if (silentMs < timeoutMs) {

@@ -1,4 +1,4 @@
-/** Signed control messages with real keys, and the possibilities of a NATS user without a certificate in each mode. */
+/** Signed control messages with real keys, and what a NATS user without a certificate can do in each mode. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";

@@ -55,7 +55,10 @@ const NONE = new Uint8Array(0);
 const UNSIGNED = "no signature";
 const REMEDY =
   "give its sender a host's certificate (tlsCert, tlsKey, tlsCa) and version 0.2, or set controlSignatures to accept";
-/** Maximum number of senders whose last message number each subscription remembers. Each start of a process counts. */
+/**
+ * Maximum number of senders whose last message number each subscription remembers. Each incarnation of a process counts
+ * as a sender.
+ */
 const SENDERS_MAX = 16_384;
 
 /**
@@ -184,7 +187,7 @@ class SignedBus implements Bus {
   }
 }
 
-/** The last message number of each start of another process. */
+/** The last message number of each incarnation of another process. */
 class Numbers {
   /** The sender that has been silent longest is the first. */
   readonly #last = new Map<string, number>();

@@ -34,8 +34,8 @@ export function hostSubject(deploymentId: number, hostId: string): string {
 }
 
 /**
- * From the first leader of a deployment to all hosts: report now. It lies among the subjects of the hosts, which the
- * permissions of a NATS user for hosts allow.
+ * From the first leader of a deployment to all hosts: report now. It has the form of a host's subject, so that the NATS
+ * permissions of hosts allow subscribing to it.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;
