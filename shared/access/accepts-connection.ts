@@ -1,4 +1,7 @@
-/** Tells a blocked process from a lost one: its kernel accepts connections, unless it has ended or is cut off. */
+/**
+ * Distinguishes a blocked process from a lost one. The kernel accepts connections for a blocked process, but not for
+ * one that has exited or is partitioned.
+ */
 import { connect } from "node:net";
 import type { HostPort } from "../input/host-port.js";
 

@@ -25,8 +25,8 @@ const IDLE_MS = 300_000;
 /** Maximum number of connections without a call. Beyond it, the one that has been idle longest is closed. */
 const IDLE_MAX = 4_096;
 /**
- * The watches of a client whose machine has vanished would count against the limits for ever. The time for the answer is
- * long, because a ping waits behind large answers on a slow line.
+ * Without keepalives, the watches of a client whose machine has vanished would count against the limits forever. The
+ * timeout is long, because a ping waits behind large answers on a slow link.
  */
 const KEEPALIVE = { "grpc.keepalive_time_ms": 60_000, "grpc.keepalive_timeout_ms": 120_000 } as const;
 
@@ -112,7 +112,7 @@ export class CallLimits {
     return this.#calls.get(metadata);
   }
 
-  /** Counts a call that comes from this process like a connection of its own. */
+  /** Counts a call that comes from this process as if it had its own connection. */
   addLocal(metadata: Metadata): void {
     this.#calls.set(metadata, this.#memory.begin(metadata));
   }

@@ -96,7 +96,7 @@ export class Access {
 
   channel(address: string): Channel {
     const certificates = this.#certificates;
-    // The permissions of its directory protect a socket.
+    // A Unix socket needs no TLS, because the permissions of its directory protect it.
     if (certificates === undefined || isSocketAddress(address)) {
       return { credentials: credentials.createInsecure(), options: {} };
     }

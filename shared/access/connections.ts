@@ -1,6 +1,6 @@
 /**
  * The open TLS connections of a server, with the certificate of each. TLS checks a certificate only in the handshake,
- * and a resumed session skips even that, so the server must notice by itself when one expires or loses its CA.
+ * and a resumed session skips even that, so the server must notice by itself when one expires or its CA is removed.
  *
  * Invariant: a connection is judged by its own certificate only.
  */
@@ -33,14 +33,17 @@ export function validCertificate(connection: Connection, env: Pick<Env, "wallClo
 export class Connections<Key extends { once(event: "close", listener: () => void): unknown }> {
   readonly #env: Pick<Env, "wallClockMs">;
   readonly #open = new Map<Key, Connection & { readonly intermediates: readonly X509Certificate[] }>();
-  /** By fingerprint, the most recently presented last. A resumed session has only the client's own certificate. */
+  /**
+   * Intermediate CAs by fingerprint, least recently presented first. They are kept because a resumed session has only
+   * the client's own certificate.
+   */
   readonly #intermediates = new Map<string, X509Certificate>();
 
   constructor(env: Pick<Env, "wallClockMs">) {
     this.#env = env;
   }
 
-  /** Follows a connection whose handshake is complete, until it closes. */
+  /** Tracks a connection whose handshake is complete, until it closes. */
   add(key: Key, socket: Pick<TLSSocket, "authorized" | "getPeerCertificate">): void {
     const presented = socket.getPeerCertificate(true);
     // A resumed session without a certificate counts as authorized, and has an empty one.
@@ -57,7 +60,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
     return this.#open.get(key);
   }
 
-  /** Stops trusting certificates that lead to no CA of `material`. Returns the connections that relied on them. */
+  /** Stops trusting certificates that chain to no CA of `material`. Returns the connections that relied on them. */
   distrust(material: Material): Key[] {
     const lost: Key[] = [];
     const known = [...this.#intermediates.values()];
@@ -70,7 +73,10 @@ export class Connections<Key extends { once(event: "close", listener: () => void
     return lost;
   }
 
-  /** True if the client relies on a certificate that is refused, or soon will be. It may have a better one by now. */
+  /**
+   * True if the client relies on a certificate that is refused, or soon will be. The client may have a renewed
+   * certificate by now.
+   */
   needsHandshake(key: Key): boolean {
     const connection = this.#open.get(key);
     if (connection?.certificate === undefined || connection.usesToken) return false;

@@ -1,13 +1,13 @@
 /**
  * Warns about options of a client that have no effect. It does not refuse them, because callers may pass an object that
- * holds more than the options. Clients have no logger, so the warnings are those of the process.
+ * holds more than the options. Clients have no logger, so these are process warnings.
  */
 import { ignoredText, type Names, unknownFields } from "../input/option-names.js";
 
 /** The options that every call has. */
 export const CALL_OPTIONS: Names<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
 
-/** Limits the memory for a caller whose field names are data. */
+/** Bounds the memory use if a caller's field names vary with its data. */
 const WARNINGS_MAX = 100;
 
 /** Gives each warning once. */

@@ -2,7 +2,7 @@
 import { isLoopback, isSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { Guard } from "./server.js";
 
-/** Has no address, so that `status` can show it once for all processes. */
+/** The warning contains no address, so that `status` can show it once for all processes. */
 const OPEN = "anyone who can reach the API from another machine has full access: there are no certificates (tlsDir)";
 
 /** `address` is the bound one. Undefined if all is well. */

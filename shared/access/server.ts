@@ -98,7 +98,7 @@ export interface Admission {
   end(): void;
 }
 
-/** The refusal of a caller without valid credentials, which HTTP tells apart from one whose role is too low. */
+/** The refusal of a caller without valid credentials, which HTTP tells apart from one whose role is insufficient. */
 export class UnknownCaller extends OpError {}
 
 /** Checks the callers of one server, with its certificates and tokens. */
@@ -133,7 +133,7 @@ export class Guard {
     this.#timer = env.timers.every(REVIEW_MS, () => this.#review());
   }
 
-  /** Why a changed token file is not in use. Undefined if it is. @internal */
+  /** Why the changed token file was rejected. Undefined if it is in use. @internal */
   get tokenRefusal(): string | undefined {
     return this.#tokens?.refusal;
   }
@@ -204,7 +204,7 @@ export class Guard {
 
   #review(): void {
     for (const review of [...this.#streams]) review();
-    // Their open calls continue, as long as the reviews let them.
+    // Their open calls continue, as long as they pass the periodic checks.
     for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 
@@ -279,7 +279,7 @@ function shownOf(authorization: unknown, connection: Connection | undefined): Sh
   return connection && { connection };
 }
 
-/** Clients treat this like a lost connection: they call again, and are then judged by their present rights. */
+/** Clients treat this like a lost connection: they call again, and are then checked against their current role. */
 function callerChanged(): OpError {
   return new OpError("DL_ERR_UNREACHABLE", "the stream has ended because its token has another role or name now");
 }
