@@ -3,7 +3,7 @@
  * file that says which deployment they belong to, and whether that has grown beyond one process.
  *
  * Invariant: the file is durable before those directories are created. So a first start that is interrupted anywhere
- * goes on with the same deployment id.
+ * resumes with the same deployment id.
  */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";

@@ -1,4 +1,4 @@
-/** What the pages of a deployment in one process notice of a rollback, and of a return to a backup. */
+/** What the browser clients of a single-process deployment see of a rollback, and of a restore from a backup. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";

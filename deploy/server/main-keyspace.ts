@@ -1,6 +1,7 @@
 /**
- * Brings a deployment of one process from its open directories to shards that answer. Each step looks at the state and
- * not at what this start has done, so it also completes a first start that was interrupted.
+ * The start-up steps of a single-process deployment, from its open directories until its shards answer. Each step
+ * checks the current state instead of what this start has done, so it also completes a first start that was
+ * interrupted.
  */
 import { growthOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
@@ -16,9 +17,9 @@ import type { ChangeLogBound } from "./change-log.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
 
-/** The pause between two looks grows with the time that has passed, between these values. */
+/** The pause between two polls grows with the time that has passed, between these values. */
 const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
-/** Limit for a step of the master. Loading data has none, because it takes as long as the data is large. */
+/** Limit for a step of the master. Loading data has no limit, because its duration grows with the data. */
 const STEP_LIMIT_MS = 120_000;
 
 /** Master and host of the process, while it starts. */
@@ -47,7 +48,8 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
     const { hosts, featureLevel, scheduler } = master.store.view();
     const record = hosts.get(host.hostId);
     const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
-    // No other host can report. Before this one has, the master would take its shards for lost.
+    // No other host exists, so the warm-up can end once this host has reported. Before that, the master would consider
+    // its shards lost.
     if (isKnown && master.loop.view()?.detector.mode === "warming") {
       master.detector.endWarmUp();
       master.loop.poke();
@@ -89,7 +91,7 @@ export async function ensureMain(starting: Starting, address: string, shape: Mai
   await markServeFile(data, "hadKeyspace");
 }
 
-/** A number that an operator has chosen stays, or each restart would undo that order. */
+/** A number that an operator has chosen stays, or each restart would undo that change. */
 async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Starting["warn"]): Promise<void> {
   const { wanted } = growthOf(keyspace);
   if (wanted === "auto") return;
@@ -203,7 +205,7 @@ function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
   return master.loop.view()?.observeOnly ?? "";
 }
 
-/** What of the keyspace does not run here; empty if all its shards do. */
+/** Describes the part of the keyspace that is not running; empty if all its shards do. */
 export function whyIncomplete({ master, host }: Starting): string {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
   if (ranges === undefined) return `keyspace ${MAIN} does not exist`;

@@ -21,7 +21,7 @@ import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
-/** The forecast of room tries thousands of placements, so frequent scrapes share one. */
+/** The capacity forecast tries thousands of placements, so frequent scrapes share one. */
 const FORECAST_EVERY_MS = 10_000;
 
 /** Kept from one scrape to the next. */
@@ -125,7 +125,10 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
   );
 }
 
-/** In a large deployment the forecast takes too long for a scrape, so a scrape shows what an earlier one began. */
+/**
+ * In a large deployment the forecast takes too long for a scrape, so a scrape shows the forecast that an earlier scrape
+ * started.
+ */
 function updateRoomMetrics(master: Master, metrics: Metrics, leading: LeaderState | undefined, scrapes: Scrapes): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");

@@ -11,7 +11,7 @@ export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";
 /** Prefix of a module in the setting `apps`; see `asMain`. */
 export const AS_MAIN = `${MAIN}=`;
 
-/** The word for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
+/** The argument for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
 export function asMain(path: string): string {
   return `${AS_MAIN}${path}`;
 }

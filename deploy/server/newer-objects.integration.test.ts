@@ -1,4 +1,4 @@
-/** A release and the way back in one process. */
+/** An application release and its rollback in a single-process deployment. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../nodehost/objects.js";

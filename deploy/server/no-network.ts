@@ -2,7 +2,7 @@
 import type { TransportFactory } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
 
-/** For `factories.transport`. The host opens its log at once, and starts its replicas when `ready` has resolved. */
+/** For `factories.transport`. The host opens its log immediately, and starts its replicas when `ready` has resolved. */
 export const noNetwork =
   (ready?: Promise<unknown>): TransportFactory =>
   ({ advertiseAddress = "" }) => ({

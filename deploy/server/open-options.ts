@@ -29,13 +29,13 @@ export interface OpenSettings {
   readonly objectsPort?: number | undefined;
   /** Additional host names to accept on `objectsPort`, such as a proxy's. */
   readonly objectsHosts?: readonly string[] | undefined;
-  /** Origins of the pages that may call `objectsPort`. */
+  /** Origins of the web pages that may call `objectsPort`. */
   readonly objectsOrigins?: readonly string[] | undefined;
   /** The dashboard, which has no login, shows the keys of the busiest objects. Needs `ports`. Default false. */
   readonly objectsShowKeys?: boolean | undefined;
-  /** Number of effects that run at once. Default 1,024. */
+  /** Number of effects that run concurrently. Default 1,024. */
   readonly objectsEffects?: number | undefined;
-  /** Number of effects with the same type and name that run at once. One object gets an eighth. Default 256. */
+  /** Number of effects with the same type and name that run concurrently. One object gets an eighth. Default 256. */
   readonly objectsEffectsEach?: number | undefined;
   /** Turns mutual TLS on: the directory of `drumline certificates`, or its part for `host`. Needs `ports`. */
   readonly tlsDir?: string | undefined;
@@ -161,7 +161,7 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
 
-/** The options in which a later `open` differs from the first, and that a running deployment cannot take over. */
+/** The options in which a later `open` differs from the first, and that a running deployment cannot change. */
 export function fixedChanges(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
   return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;

@@ -28,7 +28,7 @@ export function ownHostOf({
   };
 }
 
-/** It needs no backpressure: the host's window limits the calls, and the client reads every answer at once. */
+/** It needs no backpressure: the host's window limits the calls, and the client reads every answer immediately. */
 function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
   const context = emptyContext();
   return new Duplex({

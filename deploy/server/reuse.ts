@@ -1,6 +1,6 @@
 /**
- * Knows the deployments that `open` runs in this process, so that `reuse` finds them. Frameworks evaluate a module again
- * after an edit, and bundlers make copies of this one. So the list is kept on the process.
+ * Tracks the deployments that `open` runs in this process, so that `reuse` finds them. Frameworks evaluate a module
+ * again after an edit, and bundlers make copies of this one. So the list is kept on the process.
  *
  * Invariants: a directory has one entry, from the call of `open` until it is closed or has failed to open. All copies of
  * the package share the list, so the form of `Entry` must not change.

@@ -43,7 +43,7 @@ import { makeSockets, type Sockets } from "./sockets.js";
 
 /** Longer than host and master wait for their own parts. */
 const CLOSE_LIMIT_MS = 150_000;
-/** Timers of the environment do not keep the process alive, and no socket does at the start and at the end. */
+/** Timers of the environment do not keep the process alive, and no socket is open during start-up and shutdown. */
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
 
@@ -58,11 +58,11 @@ export interface SingleOptions {
   readonly calls: ObjectCallsOptions;
   readonly logger: Logger | undefined;
   readonly onFatal: (error: unknown) => void;
-  /** Ends the start. */
+  /** Aborts the start. */
   readonly signal?: AbortSignal;
   /** Called when the host serves, before the process reports that it is ready. A rejection ends the start. */
   readonly onHostOpen?: (host: NodeHost, env: Env) => Promise<void>;
-  /** Rejects instead of running on, if no shard of the keyspace can answer. */
+  /** Rejects instead of continuing, if no shard of the keyspace can answer. */
   readonly needsObjects?: boolean;
 }
 
