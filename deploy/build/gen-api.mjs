@@ -33,7 +33,7 @@ const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefi
 const HEAD = `The public interface of the package: generated from the compiled declarations by "node deploy/build/gen-api.mjs"
 (after "npm run build"); a test compares. Names are as exported; types of other files are named without their path.
 `;
-/** Too much else in the code has these names, so only the documented defaults of such options are listed. */
+/** Many unrelated things in the code have these names, so only the documented defaults of such options are listed. */
 const COMMON_NAMES = new Set(["kind", "name"]);
 
 /** True for members of the public interface: not private, not @internal, no computed name. */

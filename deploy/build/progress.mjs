@@ -8,7 +8,7 @@ import { closeSync, openSync, writeSync } from "node:fs";
 const QUIET_MS = 1_000;
 const EVERY_MS = 10_000;
 
-/** Runs `work`, and says meanwhile that it runs. Says nothing without a terminal, or if npm was told to be silent. */
+/** Runs `work`, and prints progress meanwhile. Prints nothing without a terminal, or if npm was told to be silent. */
 export async function withProgress(work) {
   const terminal = openTerminal();
   if (terminal === undefined) return await work();

@@ -1,4 +1,4 @@
-/** `--wait` of the commands that create shards: they end when each shard has a leader. */
+/** `--wait` of the commands that create shards: waits until each shard has a leader. */
 import type { Command } from "commander";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
@@ -17,10 +17,10 @@ interface NewShard {
   readonly reason: string;
 }
 
-/** A creation that takes less is not commented on. */
+/** No progress is printed for a creation that finishes within this time. */
 const QUIET_MS = 3_000;
 const POLL_MS = 100;
-/** The creation goes on under the next leading master. */
+/** These errors are ignored, because the next leading master continues the creation. */
 const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT"];
 
 export function withWaitFlags(command: Command, until: string): Command {
@@ -34,7 +34,7 @@ export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {
 }
 
 /**
- * Polls the shards, and says what they wait for. Shards that `look` omits are healthy. Rejects with
+ * Polls the shards, and prints what they are waiting for. Shards that `look` omits are healthy. Rejects with
  * DL_ERR_SHARD_NOT_FOUND if one is deleted meanwhile.
  */
 export async function untilCreated(

@@ -17,7 +17,7 @@ test("a dead master is removed before its successor can vote, and the status lis
   d.spares = [spare];
   await Promise.all([1, 2, 3].map((id) => d.openMaster(id)));
   await eventually("the masters run", async () => (await d.status()).mode === "running");
-  // The pause keeps the spare out of it.
+  // Pause the scheduler, so that the spare does not replace the dead master automatically.
   await d.call(MASTER_SERVICE.setScheduler, { paused: true, reason: "test", by: "test" });
   const drumline = (line: string) => {
     const args = [MAIN, "--master", d.members.map((m) => m.apiAddress).join(), "--timeout", "2m", ...line.split(" ")];

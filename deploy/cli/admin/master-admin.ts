@@ -55,7 +55,7 @@ export async function replaceMaster(
     if (!dry && flags.wait === true) await untilVoter(call, next);
   } else {
     const removesFirst = await isRemovedFirst(call, old);
-    // The leader promotes by itself, so the removal cannot wait until the new master has caught up.
+    // The leader promotes the new master automatically, so the removal cannot wait until the new master has caught up.
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
@@ -77,8 +77,8 @@ function howToStart(raftAddress: string): string {
 }
 
 /**
- * True if the master is a silent one of an odd number of voters. It asks twice, because a leader that has just been
- * elected has not heard the others yet.
+ * True if the master is unreachable, and the number of voters is odd. It asks twice, because a leader that has just
+ * been elected has not heard from the others yet.
  */
 async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {

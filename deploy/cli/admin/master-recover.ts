@@ -55,7 +55,7 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
   return confirmedCode(output, flags);
 }
 
-/** An id above all that masters had at the time of the backup, and probably above those assigned after it. */
+/** Returns an id above all master ids at the time of the backup, and probably above those assigned after it. */
 async function freeId(from: string): Promise<number> {
   const used = await exportedIds(from);
   return Math.max(...used) + IDS_APART;

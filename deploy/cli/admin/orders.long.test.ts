@@ -1,4 +1,4 @@
-/** Tests orders as real commands, with masters and hosts in this process. */
+/** Tests admin requests through the real commands, with masters and hosts in this process. */
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";

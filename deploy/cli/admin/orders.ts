@@ -155,7 +155,7 @@ const CERTIFICATE_STAYS =
 export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
   const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
   await order(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
-  // The removal is done, so a failure of this question must not fail the command.
+  // The removal is done, so a failure of this request must not fail the command.
   const status = await call.admin.detailed.status().catch(() => undefined);
   if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
   return confirmedCode(call.output, flags);
@@ -166,7 +166,8 @@ export async function acknowledge(
   words: readonly string[],
   flags: HostFlags & { readonly undo?: boolean },
 ): Promise<void> {
-  // A new host often has the name and the address of the one that it replaces. Only a silent one can be lost.
+  // A new host often has the name and the address of the one that it replaces. Only a host that is not reporting can be
+  // declared lost.
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const narrowed = words.map((word) => {
     const [only, other] = silent.filter(({ labels, raftAddress }) =>
@@ -300,7 +301,7 @@ export interface LeadFlags extends OrderFlags {
   readonly on: string;
 }
 
-/** Waits until the replica leads, for --timeout at most. */
+/** Waits until the replica leads, for at most --timeout. */
 export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {

@@ -50,7 +50,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const healthy = shards - shardsDegraded - shardsUnavailable;
   const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
-  // Only the leader knows their state. If another master answers, no leader could be asked.
+  // Only the leading master knows the state of the shards. A follower answers only if it could not reach a leader.
   const unknown =
     mode === "following" ? "only the leading master knows their state" : "their state is not known without NATS";
   output.line(`shards     ${shards}: ${status.shardsUnknown === true ? unknown : known}`);

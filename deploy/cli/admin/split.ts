@@ -1,4 +1,4 @@
-/** `shard split`, and what `keyspace` shows of splits and waits for. */
+/** `shard split`, and the helpers with which the `keyspace` commands show splits and wait for them. */
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
 import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
@@ -32,7 +32,7 @@ export async function untilGrown({ output, admin }: Pick<Call, "output" | "admin
   const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
     if (growth !== undefined) waiting.progress(`${counted(shards.length, "shard")}; ${growth}`);
   };
-  // The splits go on under the next leading master.
+  // Do not fail fast: the next leading master continues the splits.
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
 }
 

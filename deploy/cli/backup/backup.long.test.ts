@@ -1,4 +1,4 @@
-/** Tests backups that fail on the way, and stored ones that are damaged or incomplete. */
+/** Tests backups that fail partway, and stored ones that are damaged or incomplete. */
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -88,7 +88,7 @@ async function backupsOfMasters({ admin, output }: Call, directory = ""): Promis
   return backups;
 }
 
-/** A directory of this machine needs no masters. */
+/** A local directory is listed without the masters. */
 async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
   if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {

@@ -58,7 +58,10 @@ async function prepare(directory: string): Promise<void> {
     throw new OpError("DL_ERR_FILE_EXISTS", `${directory} is not empty: download into a new directory`);
 }
 
-/** Writes one export, and resolves to the part after it. The master gives an export up by beginning something else. */
+/**
+ * Writes one export, and resolves to the part after it. The master abandons an export by sending a part of something
+ * else.
+ */
 async function receive(directory: string, first: BackupPart, next: () => Promise<BackupPart>): Promise<BackupPart> {
   const files = createRealFiles();
   const exportPath = path.join(directory, exportName(first.shardId));
@@ -81,7 +84,7 @@ async function complete(directory: string, text: string) {
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
   for (const { shardId, checked } of entries) {
-    // An earlier cut of its keyspace may have left an export that does not fit the others.
+    // An earlier cut of its keyspace may have left an export that is inconsistent with the others.
     if (checked) await stored.verify(shardId);
     else await files.remove(path.join(directory, exportName(shardId)));
   }

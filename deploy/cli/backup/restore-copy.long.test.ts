@@ -1,4 +1,4 @@
-/** Tests downloads, and copies from them in the running deployment, through the commands. */
+/** Tests downloads, and restores from them into the running deployment, through the commands. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";

@@ -144,7 +144,10 @@ export async function checkRanges({ admin }: Call, { original }: Copy): Promise<
   throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
 }
 
-/** A copy of objects keeps its storage, also with another app. With --everything, other shards have none to change. */
+/**
+ * A copy of objects keeps its storage, also with another app. With --everything, shards without objects have no storage
+ * to change.
+ */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
   if (holdsObjects) return appWith(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
   if (storage === undefined || shard === undefined) return app;
@@ -178,7 +181,7 @@ export function momentLines({ backup, original, order, holdsObjects }: Copy): st
   ];
 }
 
-/** Sends what the copy lacks, and resolves to its shards when they have all their voters. */
+/** Uploads the exports that the copy still lacks, and resolves to its shards when they have all their voters. */
 export async function fill(call: Call, copy: Copy, options: { reason: string; finish: boolean }): Promise<ShardId[]> {
   const waiting = new Waiting(call.output);
   const sent = new Set<ShardId>();
@@ -222,7 +225,7 @@ async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: Co
   const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };
   const payload = (bytes: AsyncIterable<Uint8Array>) => (holdsObjects ? copiedPayload(bytes, shardIds) : bytes);
   const { description } = await backup.verify(from);
-  // The replica that was exported may have had no vote.
+  // The exported replica may have been non-voting.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
   await upload(call, {
     apiAddress,

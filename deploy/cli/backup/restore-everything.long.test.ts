@@ -1,4 +1,4 @@
-/** Tests the one command after the loss of all masters and hosts. */
+/** Tests `restore --everything` after the loss of all masters and hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
@@ -51,7 +51,7 @@ test("rebuilt masters and new hosts with the old names get everything back, with
   assert.deepEqual(await objectsOf(await b.connect()), expected);
   assert.match((await b.run("restore", "--from", from, "--everything", "--yes")).err, /nothing is lost/);
 
-  // The lineage stays raised, as after growth. That does not make a deleted keyspace one that is not lost.
+  // The lineage stays raised, as after growth. A keyspace that is deleted afterwards must still be restored.
   await b.d.call(MASTER_SERVICE.deleteKeyspace, { name: "main", deleteShards: true });
   assert.match(await b.ok("restore", "--from", from, "--everything", "--yes"), /keyspace main is restored as main/);
   await eventually("clients find it", async () => (await (await b.connect("main", 1_000)).status()).length === 2);
@@ -64,7 +64,7 @@ test("a new deployment of one host takes everything, in place of its empty keysp
   const everything = ["restore", "--from", from, "--everything"];
   assert.match((await b.run(...everything, "--dry-run")).err, /DL_ERR_NOT_PLACEABLE/);
   assert.match(await b.ok(...everything, "--voters", "1", "--yes"), /in place of the empty one/);
-  // Until the host has heard of the new shards, a call asks for the deleted ones, and goes on until its time limit.
+  // Until the host has heard of the new shards, a call asks for the deleted ones, and retries until it times out.
   await eventually("clients find it", async () => (await (await b.connect("main", 1_000)).status()).length === 3);
   const main = await b.connect();
   assert.deepEqual(await objectsOf(main), expected);

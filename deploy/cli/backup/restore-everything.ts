@@ -1,7 +1,7 @@
 /**
- * `drumline restore --everything`. If the masters are those of the backup and shards are lost, it takes all steps from
- * there to healthy shards under their own ids. In a new deployment, and after a deletion, it makes a copy of each
- * keyspace and shard under its own name.
+ * `drumline restore --everything`. If the masters belong to the backup's deployment and shards are lost, it takes every
+ * step needed to make those shards healthy again under their original ids. In a new deployment, or after a deletion, it
+ * restores each keyspace and shard as a copy with the original name.
  */
 
 import { checkNotSplitSince } from "../../../master/backup/index.js";
@@ -34,10 +34,10 @@ import {
 import { childrenNow, restoreLost, verifyLost } from "./restore-lost.js";
 import { damaged, StoredBackup } from "./stored.js";
 
-/** Orders for one shard after which its restore counts as failed. */
+/** The restore of a shard counts as failed after this many requests. */
 const ORDERS_MAX = 3;
 const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
-/** Errors that pass when hosts have started and reported. */
+/** Errors that go away once hosts have started and reported. */
 const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
 
 export async function restoreEverything(call: Call, flags: CopyFlags): Promise<number> {
@@ -127,7 +127,9 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
 }
 
-/** Declares silent hosts lost, and confirms rebuilt masters. Resolves to what it waits for. */
+/**
+ * Declares unreachable hosts lost, and confirms rebuilt masters. Resolves to a description of what it is waiting for.
+ */
 async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
   const silent = hosts.filter(({ state, acknowledged }) => state !== "up" && !acknowledged);
@@ -147,7 +149,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   }
 }
 
-/** Orders the restore of what is lost. Resolves to what it waits for. */
+/** Requests the restore of the lost shards. Resolves to a description of what it is waiting for. */
 async function settleShards(
   { call, backup, flags }: Restoring,
   orders: Map<ShardId, number>,
@@ -161,7 +163,7 @@ async function settleShards(
     if ((orders.get(shardId) ?? 0) <= ORDERS_MAX) continue;
     throw new OpError("DL_ERR_REJECTED", `the restore of shard ${shardId} keeps failing: see drumline op list --all`);
   }
-  // A shard that the backup lacks would be waited for without end.
+  // Fail now, or the command would wait forever for a shard that the backup lacks.
   const children = await childrenNow(call);
   const problems = await Promise.all(
     left.map(
@@ -187,7 +189,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<Copy>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // Another name tells whether the copy fits on the hosts, if an empty keyspace still has its own.
+    // If an empty keyspace still holds the name, a different name is used to check whether the copy fits on the hosts.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () =>
@@ -235,7 +237,7 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]>
   return copies;
 }
 
-/** `drumline serve` creates a keyspace at its first start. It may go if nobody has used it. */
+/** `drumline serve` creates a keyspace at its first start. It may be deleted if nobody has used it. */
 async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: Copy): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
   if (existing === undefined || existing.copy !== undefined) return false;

@@ -1,4 +1,7 @@
-/** Brings back, under their own ids, shards whose data is lost everywhere. The masters complete what this orders. */
+/**
+ * Restores shards whose data is lost on all hosts, under their original ids. The masters complete the restores that
+ * this requests.
+ */
 import { checkNotSplitSince } from "../../../master/backup/index.js";
 import { counted } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -8,7 +11,7 @@ import { upload } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 
 interface LostOrder {
-  /** Empty: all that are lost. */
+  /** Empty means all lost shards. */
   readonly shardIds: readonly ShardId[];
   readonly reason: string;
   readonly dryRun: boolean;
@@ -21,13 +24,13 @@ export async function childrenNow({ admin }: Call): Promise<Children> {
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }
 
-/** Rejects unless the shard can return to its export. */
+/** Rejects unless the shard can be restored from its export. */
 export async function verifyLost(backup: StoredBackup, children: Children, shardId: ShardId): Promise<VerifiedExport> {
   checkNotSplitSince(shardId, children, backup.manifest);
   return await backup.verify(shardId);
 }
 
-/** Verifies the exports of all these shards, and then sends each to the host on which it begins again. */
+/** Verifies the exports of all these shards, and then sends each to the host on which its shard restarts. */
 export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: LostOrder) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");

@@ -7,7 +7,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { Call } from "../common/call.js";
 
 const PIECE_MS = 60_000;
-/** Each request costs a round trip, so on a long line it carries up to this many pieces. */
+/** Each request costs a round trip, so on a high-latency link it carries up to this many pieces. */
 const PIECES_MAX = 8;
 
 export interface Upload {

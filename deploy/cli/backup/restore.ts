@@ -1,4 +1,4 @@
-/** `drumline restore`: chooses among its three forms, and brings back shards whose data is lost everywhere. */
+/** `drumline restore`: chooses among its three forms, and restores shards whose data is lost everywhere. */
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES } from "../../../shared/types/features.js";
@@ -40,7 +40,7 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
 
 /** True if some masters lack the backup, so that the backup's directory is not shared. */
 async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
-  // The order itself says what is wrong with a directory that the masters cannot list.
+  // If the masters cannot list the directory, the restore request will report why.
   const listed = await admin.backups.list(directory).catch(() => []);
   return listed.some(({ masterId }) => masterId !== undefined);
 }

@@ -91,7 +91,7 @@ export class StoredBackup {
     return new StoredBackup(directory, read, parseManifest(text));
   }
 
-  /** Why the backup is not complete, by its own account; undefined if it is. */
+  /** Why the backup is not complete, according to its manifest; undefined if it is. */
   get incompleteness(): string | undefined {
     const { manifest, directory } = this;
     if (manifest === undefined) {
@@ -166,7 +166,7 @@ export class StoredBackup {
     });
   }
 
-  /** Runs a read of a shard, and reports damage as that of the backup. */
+  /** Runs a read of a shard, and reports any corruption as a damaged backup. */
   async checked<T>(shardId: ShardId, read: () => Promise<T>): Promise<T> {
     try {
       return await read();

@@ -59,7 +59,10 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   throw damaged(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}`);
 }
 
-/** Resolves to its size. The state of objects is decoded, too; that of other apps only their code can read. */
+/**
+ * Resolves to its size. It also decodes the state of objects. The state of other apps can only be read by their own
+ * code.
+ */
 async function verifyShard(backup: StoredBackup, shardId: ShardId): Promise<number> {
   const { description } = await backup.verify(shardId);
   if (await backup.holdsObjects(shardId)) {

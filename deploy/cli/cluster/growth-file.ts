@@ -1,7 +1,7 @@
 /**
- * The order to found a deployment or to grow one, in the directory of the first machine. It lies on the same disk as
- * the data, so a machine that comes back empty has no order, whatever its command line and its settings say. The file
- * is removed when the order is carried out.
+ * `growth.json` in the first machine's directory, which records a pending `cluster found` or `cluster grow` (the
+ * "order"). It is on the same disk as the data, so a machine that comes back empty has no order, whatever its command
+ * line and settings say. The file is removed when the order has been carried out.
  */
 import { join } from "node:path";
 import { z } from "zod";
@@ -17,7 +17,10 @@ const SCHEMA = z.object({
   kind: z.enum(["found", "grow"]),
   /** Raft address of the master that runs in this directory. */
   master: z.string(),
-  /** move: shard 0 may still have the old address. order: the masters lack some orders. copy: they have them all. */
+  /**
+   * "move": shard 0 may still have the old address. "order": some admin requests have not been sent yet. "copy": the
+   * masters have all requests, and are copying the data.
+   */
   step: z.enum(["move", "order", "copy"]),
   /** Lineage of shard 0 before and after its master has moved. */
   lineageBefore: z.int().min(0),

@@ -1,9 +1,9 @@
 /**
  * Carries out the order in growth.json, on the first machine, with the calls that an operator would make. It waits for
- * all machines, because two voters fail more often than one.
+ * all machines, because a shard with two voters is unavailable more often than one with a single voter.
  *
  * Invariants: each round compares the deployment with the order, so it may be interrupted anywhere. Once the masters
- * have all orders nothing is changed any more, so later decisions of operators hold.
+ * have all admin requests, nothing more is changed, so an operator's later decisions are not undone.
  */
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
@@ -59,13 +59,13 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
   return undefined;
 }
 
-/** Rejects with the reason if an order cannot be given yet. */
+/** Rejects with the reason if an admin request cannot be made yet. */
 async function giveOrders({ kind }: Growth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
   const hosts = await admin.hosts();
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
   const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
-  // Before the masters, so that a deployment without its keyspace never looks complete.
+  // Create the keyspace before adding the masters, so that a deployment without its keyspace never looks complete.
   if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
     await admin.createKeyspace(MAIN, { app: appWith(MAIN, storage), shards: shards ?? DEFAULT_SHARDS, voters: VOTERS });
   }

@@ -1,8 +1,8 @@
 /**
- * Takes the data directory for one machine of several.
+ * Claims the data directory for one machine of a cluster.
  *
- * Invariant: the data of one process runs on several machines only after `drumline cluster grow`, and then only on the
- * machine that the order names. A copy of it on another machine would go on as a second deployment.
+ * Invariant: the data of a single-process deployment runs on several machines only after `drumline cluster grow`, and
+ * then only on the machine that the order names. A copy of it on another machine would continue as a second deployment.
  */
 import { existsSync } from "node:fs";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
@@ -43,8 +43,8 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
 }
 
 /**
- * When `serve` is killed, its children stop in order, which takes a moment. Waits up to `limitMs` until they have left
- * their directories, so that a start right afterwards works.
+ * When `serve` is killed, its children shut down gracefully, which takes a moment. Waits up to `limitMs` until they
+ * have unlocked their directories, so that a start right afterwards works.
  */
 export async function untilVacated(data: string, limitMs: number): Promise<void> {
   const endMs = performance.now() + limitMs;

@@ -1,4 +1,4 @@
-/** Divides the settings of `drumline serve` among the processes of one machine of several. */
+/** Divides the settings of `drumline serve` among the processes of one machine of a cluster. */
 
 import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
 import { invalidConfig } from "../../../shared/input/arguments.js";
@@ -17,7 +17,7 @@ export interface MachineSettings {
   readonly masters: readonly string[];
   /** Undefined if this machine is not in the list. */
   readonly master: { readonly raftAddress: string; readonly values: MasterConfig } | undefined;
-  /** Those of its first host. */
+  /** The settings of the machine's first host. */
   readonly host: NodeHostConfig;
   /** Raft addresses of the masters and spares beside which `serve` runs NATS servers; empty if `nats` names others. */
   readonly withNats: readonly string[];
@@ -56,7 +56,7 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
   };
 }
 
-/** Clients also have certificates that NATS accepts, so only signatures keep them from giving orders to hosts. */
+/** Clients also have certificates that NATS accepts, so only signatures keep them from sending requests to hosts. */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
   if (stray !== undefined)
@@ -74,7 +74,7 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
   };
 }
 
-/** Explicit addresses are those of the host. The master takes only the interface of `httpAddress` from them. */
+/** Explicit addresses apply to the host. The master uses only the interface of `httpAddress`. */
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;
   const httpHost = httpAddress === undefined ? undefined : parseHostPort(httpAddress)?.host;

@@ -1,4 +1,6 @@
-/** The machines of a deployment that `drumline serve` runs: each master of the setting `masters` has one of its own. */
+/**
+ * The machines of a deployment that `drumline serve` runs: each entry of the setting `masters` is a separate machine.
+ */
 
 import { OpError } from "../../../shared/errors.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";

@@ -28,7 +28,7 @@ const ASK_AGAIN_MS = 500;
 /** The message with which `serve` starts this process. */
 export interface MasterInput {
   readonly json: boolean;
-  /** The directory of `serve`. That of the master is `values.data`. */
+  /** The directory of `serve`. The master's directory is `values.data`. */
   readonly data: string;
   readonly raftAddress: string;
   readonly values: MasterConfig;

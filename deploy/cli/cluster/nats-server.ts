@@ -17,7 +17,7 @@ import { checkPort } from "./ports.js";
 const PROGRAM = "nats-server";
 /** Ends the server when its standard input closes, so that it does not outlive this process even after SIGKILL. */
 const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${PROGRAM} -c "$1"`;
-/** As often as hosts read their certificates again. */
+/** The same interval at which hosts reload their certificates. */
 const RENEWAL_MS = 10_000;
 const TLS_TIMEOUT_S = 5;
 /** Debian installs the program in /usr/sbin, which is on the PATH of root only. */
@@ -78,7 +78,8 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
   const routes = others.map((address) => `nats://${portAbove(address, NATS_OFFSETS.routes)}`);
-  // Servers dial those that they learn of from others. Without this they would take an IP address, which certificates lack.
+  // NATS servers connect to the servers that they learn of from others. Without this they would use an IP address,
+  // which the certificates do not contain.
   const advertise = portAbove(own, NATS_OFFSETS.routes);
   return {
     server_name: own,
@@ -108,7 +109,8 @@ function start(path: string, { tls, logger }: NatsServerOptions, listener: Child
     const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/.exec(line) ?? [];
     if (text === "Server is ready") listener.ready(undefined);
     if (level === "FTL") listener.failed(new OpError("DL_ERR_INVALID_CONFIG", `${PROGRAM}: ${text}`));
-    // Hosts look whether a server answers before they connect, which the server takes for a failed handshake.
+    // Before they connect, hosts of 0.8 and older probe the server and hang up, which the server logs as a failed
+    // handshake.
     const isNoise = level === "INF" || /TLS handshake error: (EOF|.*reset by peer)/.test(text);
     logger[isNoise ? "debug" : "warn"]({ text }, PROGRAM);
   });

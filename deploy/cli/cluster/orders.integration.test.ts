@@ -1,4 +1,6 @@
-/** Tests the orders to found and to grow on real directories, and what `serve` makes of a directory and its settings. */
+/**
+ * Tests `cluster found` and `cluster grow` on real directories, and what `serve` makes of a directory and its settings.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";

@@ -2,8 +2,9 @@
  * `drumline cluster found` and `drumline cluster grow`: prepare the directory of the first machine, and write the
  * settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
  *
- * Invariants: an order may be interrupted anywhere and repeated. A directory is closed to `open` before its master
- * moves. Only the first master of the list can hold an order, so one list never founds two deployments.
+ * Invariants: either command may be interrupted anywhere and repeated. A directory is closed to `open` before its
+ * master moves. Only the first master of the list can hold the pending order (growth-file.ts), so one list never founds
+ * two deployments.
  */
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
@@ -28,7 +29,7 @@ import { checkMachines, machineOf, VOTERS } from "./machines.js";
 const MASTER_PORT = 7400;
 const MASTERS_MAX = 7;
 
-/** Options of both orders. The settings give those that are absent. */
+/** Options of both commands. Absent ones are taken from the settings. */
 export interface ClusterFlags {
   readonly data?: string;
   readonly masters?: string;
@@ -36,10 +37,10 @@ export interface ClusterFlags {
   readonly tlsDir?: string;
 }
 
-/** The surroundings of an order. */
+/** The environment in which a command runs. */
 export interface OrderContext {
   readonly configPath: string | undefined;
-  /** Asks whether to go on in spite of doubts. Absent where nobody can answer. */
+  /** Asks whether to continue despite warnings. Absent where nobody can answer. */
   readonly confirm?: ((question: string) => Promise<boolean>) | undefined;
   readonly resolve?: Resolve;
 }
@@ -103,7 +104,7 @@ function settingsOf(flags: ClusterFlags, configPath: string | undefined): Loaded
   const listed =
     masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);
   const [first] = (listed === undefined ? undefined : parseMasterList(listed)) ?? [];
-  // As on the first machine, so that its certificate is looked for.
+  // Use the first machine's name, so that its certificate is the one that is loaded.
   const host = first === undefined ? undefined : machineOf(first);
   return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
 }
@@ -149,7 +150,7 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
   throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
 }
 
-/** Works beside a `drumline serve` that waits on this directory, which has written serve.json itself. */
+/** Also works while a `drumline serve` is waiting on this directory, and has already written serve.json. */
 async function found({ data, first }: Order, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
     const lock = await lockServeDirectory(data);
@@ -212,7 +213,7 @@ const FILE_HEADER = " One Drumline deployment. Give every machine this file; nev
 /** Not readable for others, because NATS URLs may contain a password. */
 const NEW_FILE_MODE = 0o600;
 
-/** The settings that an order writes. */
+/** The settings that both commands write. */
 interface SharedSettings {
   readonly deploymentId?: number;
   readonly masters?: readonly string[];

@@ -99,7 +99,7 @@ function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | und
   return `${name} needs machine ${vital}: ${machines.length} of ${counted(shard.voters, "voter runs", "voters run")}, on ${machines.join(", ")}`;
 }
 
-/** One line for people. */
+/** Formats the progress as one line. */
 export function progressText({ complete, masters, shards }: Progress): string {
   const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${counted(shards.total, "shard is", "shards are")} safe`;
   return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;

@@ -1,7 +1,7 @@
 /**
- * `drumline serve` on one machine of several: supervises its hosts and, if the machine is in the list of masters, its
- * master and NATS server. Each is a process of its own, so a command that hangs or crashes a host costs no master. None
- * outlives this process.
+ * `drumline serve` on one machine of a cluster: supervises its hosts and, if the machine is in the list of masters, its
+ * master and NATS server. Each is a process of its own, so a command that hangs or crashes a host does not affect the
+ * master. None outlives this process.
  */
 import { existsSync } from "node:fs";
 import { MasterClient } from "../../../shared/client/index.js";
@@ -59,7 +59,7 @@ interface Children {
   readonly startChild: StartChild;
 }
 
-/** Runs until the process is told to stop, and then ends it. */
+/** Runs until the process is told to stop, and then exits. */
 export async function runCluster(serving: ClusterServing): Promise<never> {
   const { output, config: given } = serving;
   const { data, logLevel, shutdownTimeout } = given.values;

@@ -9,7 +9,10 @@ import { showProtection } from "../common/protection.js";
 import { askFacts, type Progress, progressOf, progressText } from "./progress.js";
 
 const POLL_MS = 500;
-/** Waiting does not help against these errors. Masters that start, or elect a leader, cause the others. */
+/**
+ * Waiting does not help against these errors. Other errors can come from masters that are starting or electing a
+ * leader.
+ */
 const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
 
 /** The masters to ask, and the Raft addresses of those that the settings list. */
@@ -19,7 +22,10 @@ export interface StatusOptions {
   readonly wait: boolean;
 }
 
-/** Returns exit code 0 only if it does. With `wait` it prints a line at each change until then. */
+/**
+ * Returns exit code 0 only if the deployment survives the loss of a machine. With `wait` it prints a line at each
+ * change until then.
+ */
 export async function showCluster(output: Output, { admin, listed, wait }: StatusOptions): Promise<number> {
   let shown = "";
   for (;;) {

@@ -59,7 +59,7 @@ const NO_FILES_HINT =
 export function fatalText(error: unknown, json = false): string {
   const { code, outcome, retryable } = isOpError(error) ? error : new OpError("DL_ERR_STORAGE_FAILED");
   const message = errorText(error);
-  // The log cannot open its next file then, although nothing is wrong with the disk.
+  // Without file descriptors the Raft log cannot open its next file, although nothing is wrong with the disk.
   const lacksFiles = /\bE[MN]FILE\b|too many open files/i.test(message);
   if (isOpError(error) && !lacksFiles) return failureText(error, json);
   const hint = lacksFiles ? NO_FILES_HINT : "check the disk, then start it again";

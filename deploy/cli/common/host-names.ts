@@ -23,8 +23,8 @@ export function namesOf(hosts: readonly NamedHost[]): HostNames {
 }
 
 /**
- * For sentences: replaces the ids of hosts that have a name of their own. Other ids stay whole, as does that of a host
- * whose name another one has too, for example the host that it has replaced.
+ * For use in sentences: replaces the ids of hosts that have a unique name. Other ids stay complete. For example, a host
+ * may share its name with the host that it has replaced.
  */
 export function uniqueNamesOf(hosts: readonly NamedHost[]): HostNames {
   const counts = new Map<string | undefined, number>();

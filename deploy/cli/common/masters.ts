@@ -58,7 +58,10 @@ function mastersOfDirectory(data: string, configPath: string | undefined): reado
   throw new OpError("DL_ERR_UNREACHABLE", `${what}: ${next}`, { outcome: "rejected" });
 }
 
-/** Undefined unless the directory belongs to a deployment of several machines. `readServeFile` would load a host. */
+/**
+ * Undefined unless the directory belongs to a deployment of several machines. It avoids `readServeFile`, which would
+ * load the code of a host.
+ */
 function clusterIdOf(data: string): number | undefined {
   try {
     const { mode, deploymentId } = JSON.parse(readFileSync(join(data, "serve.json"), "utf8"));

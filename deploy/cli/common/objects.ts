@@ -12,7 +12,7 @@ export async function withKeyspace<T>(
   use: (client: Required<FeedClient>) => Promise<T>,
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
-  // The masters refuse an unknown name at once, while `connect` would wait for it.
+  // The masters refuse an unknown name immediately, while `connect` would wait for it.
   await admin.keyspace(keyspace);
   const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
   const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });

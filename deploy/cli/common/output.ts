@@ -51,7 +51,10 @@ export class Output {
     return this.#colours ? styleText(colour, text) : text;
   }
 
-  /** Columns are as wide as their content. The last one is not padded. Cells may hold the text of users. */
+  /**
+   * Columns are as wide as their content. The last one is not padded. Cells are escaped, because they may contain user
+   * input.
+   */
   table(headers: readonly string[], rows: readonly (readonly Cell[])[]): void {
     const cells = rows.map((row) => row.map(escapedCell));
     const widths = headers.map((h, at) => Math.max(h.length, ...cells.map((row) => row[at]?.text.length ?? 0)));

@@ -1,4 +1,4 @@
-/** Tells a person on stderr how far a long command is, and what it waits for. */
+/** Prints the progress of a long command to stderr, and what it waits for. */
 
 import { sleep } from "../../../shared/env/real-env.js";
 import { escaped } from "./escape.js";
@@ -21,7 +21,7 @@ export class Waiting {
     if (performance.now() - this.#atMs >= LINE_MS) this.#say(text);
   }
 
-  /** Prints the text unless it is the last one again. */
+  /** Prints the text unless it equals the previous one. */
   #say(text: string): void {
     if (text === this.#last) return;
     this.#last = text;
@@ -29,7 +29,7 @@ export class Waiting {
     this.#output.note(this.#output.named(escaped(text)));
   }
 
-  /** Pauses before the next poll. The first reason is printed at once. */
+  /** Pauses before the next poll. The first reason is printed immediately. */
   async pause(reason: string): Promise<void> {
     if (this.#last === "") this.#say(`waiting for ${reason}`);
     else this.progress(`waiting for ${reason}`);

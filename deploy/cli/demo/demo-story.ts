@@ -264,7 +264,7 @@ export class DemoStory {
   }
 
   /**
-   * The host goes on reporting and voting, but applies nothing (demo-app.ts). Resolves to the time until its replicas
+   * The host continues reporting and voting, but applies nothing (demo-app.ts). Resolves to the time until its replicas
    * were replaced. A restart then cures it.
    */
   async #hangHost(): Promise<number> {

@@ -84,7 +84,7 @@ export async function checkWrites(
   const checks: WriteCheck[] = [];
   for (const ledger of ledgers) {
     const { shardId } = ledger;
-    // The masters may move a replica at any time, so each attempt asks anew where they are.
+    // The masters may move a replica at any time, so each attempt looks up the replicas again.
     const read = async (): Promise<HostRead[]> => {
       const addresses = await where.addressesOf(shardId);
       return await Promise.all(addresses.map((address) => readShard(views.client(address), shardId)));

@@ -1,4 +1,4 @@
-/** Tests that a module of objects is loaded anew for each check, and that errors say what is wrong with it. */
+/** Tests that a module of objects is loaded again for each check, and that errors say what is wrong with it. */
 import assert from "node:assert/strict";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -20,7 +20,7 @@ export interface CheckedModule {
   readonly files: readonly LoadedFile[];
 }
 
-/** The message of check-program.ts. An OpError would lose its code on the way. */
+/** The message of check-program.ts. An OpError would lose its code in the IPC channel. */
 export type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
 
 /** Rejects with the reason why hosts could not load the module. `stop` ends the check. */

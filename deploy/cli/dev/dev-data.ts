@@ -17,7 +17,7 @@ import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
 const DEV_FILE = "dev.json";
 /** A directory with only these names counts as new. An interrupted first start leaves some of them. */
 const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
-/** Time for the processes of a killed `dev` to notice that and end. */
+/** Time for the processes of a killed `dev` to notice that and exit. */
 const ORPHANS_MS = 60_000;
 
 /** An open directory. It is locked until `lock` is released or the process ends. */

@@ -8,7 +8,7 @@ import { errorText } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import type { LocalCluster, Member } from "../local/local-cluster.js";
 
-/** The three hosts. One call at a time. */
+/** The three hosts. Calls to its methods must not overlap. */
 export class DevHosts {
   readonly #cluster: LocalCluster;
   readonly #output: Output;
@@ -20,12 +20,12 @@ export class DevHosts {
     this.#stop = stop;
   }
 
-  /** Hosts that have ended by themselves, for example because a command did not return, or that could not start. */
+  /** Hosts that have exited by themselves, for example because a command did not return, or that could not start. */
   get ended(): Member[] {
     return this.#cluster.hosts.filter(({ process }) => !process.running);
   }
 
-  /** Starts the hosts that have ended. Resolves to false if one did not start. */
+  /** Starts the hosts that have exited. Resolves to false if one did not start. */
   async revive(): Promise<boolean> {
     for (const host of this.ended) {
       if (this.#stop.aborted) return false;

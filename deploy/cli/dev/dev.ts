@@ -1,6 +1,6 @@
 /**
  * `drumline dev`: runs a module of objects on one master and three hosts on this machine, and restarts the hosts when
- * one of its files changes. The hosts keep their ports and data, so clients go on.
+ * one of its files changes. The hosts keep their ports and data, so clients keep working.
  */
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -86,7 +86,9 @@ interface Running {
   readonly stop: AbortSignal;
 }
 
-/** Until `stop`, restarts the hosts after each change, and starts those that end. No host starts on a broken module. */
+/**
+ * Until `stop`, restarts the hosts after each change, and restarts those that exit. No host starts on a broken module.
+ */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
   const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_LIST), first.files);
@@ -143,7 +145,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });
         break;
       } catch (error) {
-        // Kept data may have a keyspace that its user has changed or made anew.
+        // Kept data may have a keyspace that its user has changed or recreated.
         if (isOpError(error) && error.code === "DL_ERR_KEYSPACE_EXISTS") break;
         if (stop.aborted || performance.now() > endMs) throw error;
       }

@@ -1,7 +1,7 @@
 /**
- * Learns which source files this process loads, from the bundler and from the engine. So it does not matter whether
- * they are reached by `import`, `require`, a `#name` or a computed path.
- * Hooks of the module loader would miss `require` in Node 20.
+ * Learns which source files this process loads, from the bundler and from V8. So it does not matter whether they are
+ * reached by `import`, `require`, a `#name` or a computed path. Hooks of the module loader would miss `require` in Node
+ * 20.
  */
 import { subscribe } from "node:diagnostics_channel";
 import { existsSync, readFileSync, statSync } from "node:fs";

@@ -18,7 +18,7 @@ export class SourceFiles {
     this.#add(files);
   }
 
-  /** Watches these files instead of the present ones. */
+  /** Watches these files instead of the current ones. */
   replace(files: readonly LoadedFile[]): void {
     rmSync(this.#listPath, { force: true });
     this.#versions.clear();

@@ -1,6 +1,6 @@
 /**
- * `drumline certificates`: makes or renews the certificates of several machines and their callers at once. It checks all
- * names first, and then has deploy/certificates.sh make each.
+ * `drumline certificates`: makes or renews the certificates of several machines and their callers in one run. It checks
+ * all names first, and then runs deploy/certificates.sh for each.
  */
 import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
@@ -45,10 +45,10 @@ interface Order {
   readonly isDefault: boolean;
 }
 
-/** What the certificate has that an order replaces. */
+/** The properties of the existing certificate that a renewal replaces. */
 type Existing = Pick<Order, "kind" | "more">;
 
-/** The standard text and advice of its code are about replicas. */
+/** Overrides the standard message and hint of its error code, which are about replicas. */
 class NotMade extends OpError {
   constructor(what: string) {
     super("DL_ERR_INVALID_OPERATION");

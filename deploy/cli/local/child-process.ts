@@ -1,7 +1,7 @@
 /**
  * A child process that runs the CLI, with its log in a file. It has an IPC channel, so that it exits when this process
- * ends for any reason. It has its own process group, so that Ctrl-C reaches only the parent, which stops its children
- * in order.
+ * ends for any reason. It has its own process group, so that Ctrl-C reaches only the parent, which shuts its children
+ * down gracefully.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -48,7 +48,9 @@ export interface ExitState {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** Timeout for the ready line. It only matters for a process that hangs, because an early exit is detected at once. */
+/**
+ * Timeout for the ready line. It only matters for a process that hangs, because an early exit is detected immediately.
+ */
 const READY_LIMIT_MS = 120_000;
 const KILL_AFTER_MS = 8_000;
 
@@ -107,7 +109,7 @@ export class DrumlineProcess {
     if (this.running) this.#child.kill(signal);
   }
 
-  /** Sends SIGTERM, and SIGKILL after `killAfterMs`. Resolves to true if the process stopped in order. */
+  /** Sends SIGTERM, and SIGKILL after `killAfterMs`. Resolves to true if the process shut down gracefully. */
   async stop(killAfterMs = KILL_AFTER_MS): Promise<boolean> {
     if (!this.running) return true;
     this.#child.kill("SIGTERM");

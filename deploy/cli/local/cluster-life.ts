@@ -54,7 +54,7 @@ export async function withCluster(
   };
   process.on("disconnect", onDisconnect);
   if (process.connected === false) onDisconnect();
-  // If the reader of the output is gone, main.ts ends the process at once.
+  // If the reader of the output is gone, main.ts exits immediately.
   const onExit = (): void => {
     cluster.kill();
     if (keep === undefined) remove(directory);

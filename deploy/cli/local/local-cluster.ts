@@ -199,7 +199,7 @@ export class LocalCluster {
 
   /**
    * Stops hosts, then masters, then the broker, so that no process loses a service that it uses. Resolves to true if
-   * all stopped in order.
+   * all shut down gracefully.
    */
   stop(): Promise<boolean> {
     this.#stopping ??= this.#stop();

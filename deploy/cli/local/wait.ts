@@ -1,4 +1,4 @@
-/** Waits with a timeout. All waits of the demo share one total limit, and end at once when the user stops it. */
+/** Waits with a timeout. All waits of the demo share one total limit, and end immediately when the user stops it. */
 
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";

@@ -115,7 +115,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
         return writer.add(batch);
       },
     }).catch((error) => {
-      // After an error of the feed the file is intact, and a copy must get it.
+      // After an error of the feed the file is intact, and must be finished, so that a copy of the archive includes it.
       if (!isOpError(error)) throw error;
       failure = error;
     });
@@ -131,8 +131,8 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
 }
 
 /**
- * Once the deployment has answered, this outlasts its outages. Each attempt finds the masters and hosts again, because
- * `cluster grow` gives them other addresses and certificates.
+ * Once the deployment has answered, this retries through any outage. Each attempt finds the masters and hosts again,
+ * because `cluster grow` gives them other addresses and certificates.
  */
 async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
   let hasAnswered = false;

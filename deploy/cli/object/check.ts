@@ -22,13 +22,13 @@ export interface CheckFlags {
   readonly force?: boolean;
 }
 
-/** Resolves to the exit code. The module runs in this process, which it must not make look successful. */
+/** Resolves to the exit code. The module runs in this process, and must not be able to make it exit with code 0. */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
     call.output.note(escaped(`drumline: ${module} has ended the process, or never finishes loading`));
     process.exitCode = EXIT.failed;
   };
-  // Stdout is for the result.
+  // Redirect the module's output, because stdout is for the result.
   globalThis.console = new Console(process.stderr);
   process.once("exit", onEarlyExit);
   try {

@@ -15,11 +15,11 @@ import { checkType, type Named } from "./repair.js";
 export interface ErrorFlags {
   readonly command?: string;
   readonly follow?: boolean;
-  /** Ends `follow`. The command line has none: there it goes on until the process is interrupted. */
+  /** Ends `follow`. The command line passes none, so the command runs until the process is interrupted. */
   readonly signal?: AbortSignal;
 }
 
-/** Longer arguments are cut in the text for people. */
+/** Longer arguments are truncated in the text output. */
 const ARGUMENTS_CHARS_MAX = 1_000;
 /** Printed failures that `follow` remembers while a shard or host is silent. */
 const SEEN_MAX = 200_000;
@@ -55,7 +55,10 @@ interface Following {
   readonly named: HostNames;
 }
 
-/** Prints what the previous answers did not have. It outlasts restarts of hosts, which is when it is needed most. */
+/**
+ * Prints what the previous answers did not have. It keeps running through host restarts, which is when it is needed
+ * most.
+ */
 async function follow({ output }: Call, first: Following, signal: AbortSignal | undefined): Promise<number> {
   let seen = new Set<string>();
   let silent: readonly string[] = [];
@@ -96,7 +99,7 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // The newest are shown, so one is missed only if all that its shard shows are new.
+  // A shard returns its newest failures, so one can have been missed only if all the returned failures are new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;
@@ -106,7 +109,7 @@ function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): 
   return calls.some(isFull) || (fresh.length > calls.length && failingCount > failing.length);
 }
 
-/** A failure for people. Each line is escaped, because keys, arguments and exceptions are the text of users. */
+/** Formats a failure as text. Each line is escaped, because keys, arguments and exceptions are user input. */
 export function failureLines(failure: ObjectFailure, named: HostNames): string[] {
   const { kind, type, key, shardId, timeMs, hostId, caller, error, text, stack, failures, dueMs } = failure;
   const where = [

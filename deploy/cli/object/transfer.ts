@@ -86,7 +86,8 @@ export async function exportObjects(
         );
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
-      // Older versions refuse the field, and scripts compare exports. So only keyspaces with a change log get it unasked.
+      // Older versions refuse the field, and scripts compare exports. So only keyspaces with a change log get it by
+      // default.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
       await write(client.export(type, { revisions }));
     });
@@ -116,7 +117,7 @@ async function exportArchive(
     if (output.json && file !== undefined) output.object({ absent: { type, key } });
     else note(`${type} ${JSON.stringify(key)} did not exist at the mark`);
   };
-  // The temporary directory is often in memory.
+  // Sort beside the output file if there is one, because the temporary directory is often in memory.
   const sorter = new LineSorter(file === undefined ? tmpdir() : dirname(file));
   try {
     const { fold, mark } = foldArchive(new ArchiveReader(from, keyspace, progressOn(output)), request, sorter, note);

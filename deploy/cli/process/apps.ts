@@ -40,7 +40,7 @@ async function mainApp(path: string): Promise<App> {
   throw new OpError("DL_ERR_APP_INVALID", `${path} exports no objects: give a state machine with --app-module`);
 }
 
-/** `name` is for the app of a module of objects, whatever the module calls it. */
+/** If the module exports objects, `name` overrides the name of their app. */
 async function appOfFile(word: string, builtin: readonly string[], name?: string): Promise<App> {
   const path = resolve(word);
   if (!existsSync(path)) {

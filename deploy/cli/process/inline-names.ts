@@ -2,15 +2,15 @@
  * Makes the functions of a bundle independent of esbuild's helper `__name`.
  *
  * A bundle renames what collides, and the helper gives functions and classes their names back. But a function may be
- * sent as text to a page or a worker, where no helper exists. So each call gets the helper's code in its place.
+ * sent as text to a browser or a worker, where no helper exists. So each call gets the helper's code in its place.
  */
 
 const HELPER = "__name";
 const INLINE = '((named, value) => Object.defineProperty(named, "name", { value, configurable: true }))';
-/** esbuild writes the call as a statement, or behind its mark for a pure expression. */
+/** esbuild writes the call as a statement, or after its annotation for a pure expression. */
 const CALL = /(?<=^ *|\/\* @__PURE__ \*\/ )__name(?=\()/g;
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/** A digit of a source map has five bits of the number, and this one if more digits follow. */
+/** A digit of a source map has five bits of the number, and this bit set if more digits follow. */
 const MORE = 32;
 
 /** `mappings` is that field of the code's source map. */

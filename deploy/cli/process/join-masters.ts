@@ -1,9 +1,10 @@
 /**
- * Finds the bus and the deployment of a NodeHost process. What is configured counts. With the setting `masters`, the
- * masters are asked for the rest; without it, or if they do not answer, the deployment id is asked for on the bus.
+ * Finds the bus and the deployment of a NodeHost process. Configured values take precedence. With the setting
+ * `masters`, the masters are asked for the rest; without it, or if they do not answer, the deployment id is asked for
+ * on the bus.
  *
- * Invariant: only a new host without a deployment id waits for a master. Every other host starts at once, with the NATS
- * servers that the masters named last or with the default one, and asks again whenever it reaches none of them.
+ * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately, with the
+ * NATS servers that the masters named last or with the default one, and asks again whenever it reaches none of them.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

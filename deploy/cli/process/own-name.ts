@@ -1,9 +1,9 @@
 /**
- * Debian and Ubuntu map the name of a machine to 127.0.1.1 in its own /etc/hosts. A process that binds this name is
- * reached by no other machine. It cannot bind only the address that the others know either, because the processes and
- * commands of its own machine look up the name too. So it binds all interfaces.
+ * Debian and Ubuntu map the name of a machine to 127.0.1.1 in its own /etc/hosts. No other machine can reach a process
+ * that binds this name. It cannot bind only the address that the others know either, because the processes and commands
+ * of its own machine look up the name too. So it binds all interfaces.
  *
- * Invariant: no port is opened to other machines unasked unless it demands a certificate.
+ * Invariant: a port is opened to other machines automatically only if it requires a certificate.
  */
 import { lookup } from "node:dns/promises";
 import { publicServer } from "../../../shared/bus/server-address.js";
@@ -36,7 +36,10 @@ export function loopbackText(host: string, address: string): string {
   return `${cause}: give --listen-host 0.0.0.0, or map ${host} to the address that the others use`;
 }
 
-/** The settings with which other machines of the deployment reach this process. Logs if its name is in the way. */
+/**
+ * The settings with which other machines of the deployment reach this process. Logs if its name resolves to a loopback
+ * address.
+ */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,
   logger: Pick<Logger, "warn" | "error">,

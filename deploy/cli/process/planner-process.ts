@@ -1,6 +1,6 @@
 /**
- * Runs the operator's planner module in a child process. A thread would not protect the master: it cannot be ended
- * during a blocking system call, and its crash or lack of memory can end the whole process.
+ * Runs the operator's planner module in a child process. A thread would not protect the master: it cannot be terminated
+ * during a blocking system call, and its crash or lack of memory can kill the whole process.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { resolve } from "node:path";
@@ -15,7 +15,7 @@ export class PlannerProcess implements PlannerRunner {
   readonly #path: string;
   #child: ChildProcess | undefined;
   #call: { readonly answer: (value: unknown) => void; readonly fail: (error: unknown) => void } | undefined;
-  /** Why the process has ended, perhaps between two calls. */
+  /** Why the process has exited, perhaps between two calls. */
   #ended: Error | undefined;
 
   constructor(path: string) {

@@ -1,7 +1,8 @@
 /**
- * Lifecycle of a long-running process. SIGTERM, SIGINT or the end of the parent's IPC channel stop it in order; a
- * second signal stops it at once. Resources are closed in reverse order, within the shutdown timeout. A fatal error
- * ends the process with exit code 70, or by a signal if a thread hangs in a write that never returns.
+ * Lifecycle of a long-running process. It shuts down gracefully on SIGTERM or SIGINT, or when the parent's IPC channel
+ * closes. A second signal makes it exit immediately. Resources are closed in reverse order, within the shutdown
+ * timeout. A fatal error ends the process with exit code 70, or by a signal if a thread hangs in a write that never
+ * returns.
  */
 import { writeSync } from "node:fs";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
@@ -52,8 +53,8 @@ export class ProcessLife {
   }
 
   /**
-   * Registers a step for the shutdown. Steps run in reverse order. If one resolves to false, something did not stop in
-   * order, and the exit code is 1.
+   * Registers a step for the shutdown. Steps run in reverse order. If one resolves to false, something did not shut
+   * down gracefully, and the exit code is 1.
    */
   defer(step: () => unknown): void {
     this.#steps.push(step);

@@ -14,7 +14,7 @@ export function isOwnFile(path: string): boolean {
   return OWN.some((folder) => path.startsWith(folder));
 }
 
-/** Judges by the ending. */
+/** Decides by the file extension. */
 export function isTypeScript(path: string): boolean {
   return /\.([cm]?ts|tsx)$/.test(path);
 }

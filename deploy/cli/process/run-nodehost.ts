@@ -1,6 +1,6 @@
 /**
  * `drumline nodehost`: runs one host in this process, or several in processes of their own. Code that opens a host is
- * loaded only where it runs, because it takes a third of the memory of the process that watches the others.
+ * loaded only where it runs, because it takes a third of the memory of the supervisor.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";

@@ -1,6 +1,7 @@
 /**
  * Keeps a host running when an object leaves an error behind: a promise that nobody awaits, or an exception in a timer.
- * Node would end the process, and with it the replicas of all shards. An error of Drumline's own code still ends it.
+ * Node would crash the process, and with it the replicas of all shards. An error of Drumline's own code still crashes
+ * it.
  */
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
@@ -33,7 +34,7 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
         { ...logFieldsOf(error), origin },
         "the application left an error unhandled; the host keeps running",
       );
-      // What `onError` itself leaves unhandled must not come back to it for ever.
+      // An unhandled error of `onError` itself is not passed to it again, or it would loop forever.
       if (!isInHandler()) track?.(error, { kind: "stray" });
       return;
     }
@@ -49,8 +50,9 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
 }
 
 /**
- * Judges by the stack. An exception must have left no function of Drumline half done, so the application's code must be
- * at the bottom. A rejection interrupts nothing, and counts as the application's unless only Drumline appears.
+ * Decides by the stack trace. An exception is safe to survive only if it has interrupted no Drumline function, so the
+ * application's code must be at the bottom of the stack. A rejection interrupts nothing, and counts as the
+ * application's unless only Drumline appears.
  */
 export function isOfApplication(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));

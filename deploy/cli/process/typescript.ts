@@ -79,8 +79,8 @@ export async function importTypeScript(path: string): Promise<object> {
 type NextHook = (url: string, context: object) => unknown;
 
 /**
- * Hooks of Node's loader that serve one module from memory. Their text may run in another thread. `resolve` keeps other
- * hooks, such as OpenTelemetry's, from changing the URL, after which `load` would not recognize it.
+ * Hooks of Node's loader that serve one module from memory. Their source text may be run in another thread. `resolve`
+ * keeps other hooks, such as OpenTelemetry's, from changing the URL, after which `load` would not recognize it.
  */
 function hooksOf(bundleUrl: string, source: string) {
   return {
@@ -141,7 +141,7 @@ async function bundle(entry: string): Promise<string> {
   }
 }
 
-/** Only a compiler that knows the types can write them. */
+/** Only a compiler that knows the types can emit decorator metadata. */
 function warnOfMetadata(folder: string, code: string): void {
   const settings = nearestFile(folder, "tsconfig.json");
   if (settings === undefined || !code.includes("__decorateClass(")) return;
@@ -207,7 +207,7 @@ function isEsModule(path: string): boolean {
   return manifest !== undefined && /"type"\s*:\s*"module"/.test(readFileSync(manifest, "utf8"));
 }
 
-/** Gives a file that asks for its own place the one that it has in the project. */
+/** Gives a file that asks for its own location its original path in the project. */
 async function load(path: string): Promise<OnLoadResult | undefined> {
   channel(SOURCE_CHANNEL).publish(path);
   if (!/\.[cm]?[jt]sx?$/.test(path)) return undefined;
@@ -233,7 +233,7 @@ async function lacksModule(path: string, text: string): Promise<boolean> {
     loader: path.endsWith("x") ? "tsx" : "ts",
     define: { module: "__drumlineFree" },
     tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
-    // The bundler reports the error, with its place.
+    // The bundler reports the error, with its location.
   }).catch(() => ({ code: "" }));
   // An exported type counts for the bundler, but is not in the code.
   const hasTypes = /\bexport\s+(type|interface|declare)\b/.test(text) && !code.includes("__drumlineFree.exports");

@@ -1,4 +1,4 @@
-/** Definitions of the commands for backups and for their copies. Other files implement them. */
+/** Definitions of the commands for backups and restores. Other files implement them. */
 import type { Command } from "commander";
 import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "../admin/orders.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";

@@ -1,9 +1,9 @@
 /**
  * Finds options that a command would accept and then ignore, before the command runs.
  *
- * Invariant: no option is ignored silently. A command is refused if it would do something else than its options say.
- * If its result is right all the same, it runs and prints a warning. Commands that run a process are never refused
- * here, because a process that has started once must start again after an upgrade.
+ * Invariant: no option is ignored silently. A command is refused if it would do something else than its options say. If
+ * its result is still right, it runs and prints a warning. Commands that run a process are never refused here, because
+ * a process that has started once must start again after an upgrade.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
@@ -21,12 +21,12 @@ type Rule = (given: Given) => Finding | undefined;
 const refusal = (text: string): Finding => ({ text, refuses: true });
 const warning = (text: string): Finding => ({ text, refuses: false });
 
-/** The protocol takes 0 for a number that is not given. */
+/** The protocol reads 0 as "not given". */
 function notZero(name: string, advice: string, finding = refusal): Rule {
   return (given) => (/^\s*0+\s*$/.test(last(given, name) ?? "") ? finding(`--${name} is 0, ${advice}`) : undefined);
 }
 
-/** An empty text usually comes from a variable of the shell that is not set. */
+/** An empty string usually comes from an unset shell variable. */
 function notEmpty(name: string, advice: string, finding = refusal): Rule {
   return (given) => (last(given, name)?.trim() === "" ? finding(`--${name} is empty, ${advice}`) : undefined);
 }
@@ -175,7 +175,7 @@ function findingsOf(command: Command, givenTo: (command: Command) => Given): Fin
   const master = path.startsWith("master ") ? command.parent : null;
   return [
     ...(RULES[path] ?? []).flatMap((rule) => rule(given) ?? []),
-    // The masters take an empty name for all keyspaces.
+    // Reject an empty name, because the masters would read it as "all keyspaces".
     ...(/^(keyspace|object) /.test(path) && command.args[0] === ""
       ? [refusal("the name of the keyspace is empty")]
       : []),
@@ -197,7 +197,7 @@ function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[]
   });
 }
 
-/** `master` parses the settings of a process wherever they stand, also after a verb such as `status`. */
+/** `master` parses the settings of a process at any position, also after a verb such as `status`. */
 function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
   const isRecovery = path === "master recover";
   if (isRecovery && !given.has("confirm")) return [];

@@ -122,8 +122,8 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
 }
 
 /**
- * The program takes --tls-dir wherever it stands, also from a command that has such an option itself. Other commands
- * read their credentials from the variables.
+ * The program takes --tls-dir at any position, also from a command that has such an option itself. Other commands read
+ * their credentials from the variables.
  */
 function passTlsDir(program: Command, command: Command): void {
   const { tlsDir } = program.opts<GlobalFlags>();
@@ -173,7 +173,8 @@ async function perform(program: Command, action: Action): Promise<number | undef
     const result = await action(call);
     return typeof result === "number" ? result : undefined;
   } catch (error) {
-    // The errors of servers have a cause. Others keep their ids, for example the one about an ambiguous host.
+    // Host ids are replaced by names only in errors from servers, which have a cause. Other errors keep their ids, for
+    // example the one about an ambiguous host.
     if (isOpError(error) && error.cause !== undefined) {
       await output.learnNames(error.message);
       error.message = output.named(error.message);

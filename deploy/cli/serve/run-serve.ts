@@ -5,7 +5,7 @@ import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { shardsOfFlag } from "../common/shard-count.js";
 
-/** Runs until the process is told to stop, and then ends it. */
+/** Runs until the process is told to stop, and then exits. */
 export async function runServe(
   output: Output,
   module: string | undefined,

@@ -32,7 +32,7 @@ interface Serving {
 
 const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "shutdownTimeout", "tlsDir"]);
 
-/** Runs until the process is told to stop, and then ends it. */
+/** Runs until the process is told to stop, and then exits. */
 export async function runSingle(serving: Serving): Promise<never> {
   const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
@@ -78,7 +78,9 @@ export async function runSingle(serving: Serving): Promise<never> {
   });
 }
 
-/** A machine of several that is started without its settings looks just like this, and would take writes of clients. */
+/**
+ * A cluster machine that is started without its settings would also found a new deployment, and accept clients' writes.
+ */
 function foundingText({ data, host }: Serving["config"]["values"]): string {
   const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;
   const next = `stop it, remove ${data}, put drumline.yaml in place and start it again`;

@@ -1,4 +1,7 @@
-/** The feed of real objects goes through the writer, and each mark must export what the objects did at that time. */
+/**
+ * The feed of real objects goes through the writer, and each mark must give the same export as the objects did at that
+ * time.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";

@@ -2,8 +2,8 @@
  * Folds changes into the lines of an export. Neither the keyspace nor one collection needs to fit into memory: a change
  * is cut into entries, and sorting brings those of an object together, with the latest entry of each row first.
  *
- * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains. Age
- * falls from change to change. Values stay in their JSON form, with their tags.
+ * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains. The
+ * age decreases with each change, so later changes sort first. Values stay in their JSON form, with their tags.
  */
 import { crc32 } from "node:zlib";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
@@ -22,7 +22,7 @@ export interface ObjectName {
   readonly key: string;
 }
 
-/** Where a change stands, for `--changed-after`. */
+/** The position of a change in time, for `--changed-after`. */
 export interface Period {
   readonly isLater: boolean;
   readonly isInLastBase: boolean;
@@ -74,7 +74,7 @@ export class Fold {
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: Period): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
-    // The end of a timer keeps the revision.
+    // Deleting a timer does not change the revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
     this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase, endsTimer])}`);
   }

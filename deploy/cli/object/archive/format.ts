@@ -21,7 +21,10 @@ export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
 const CHANGE_START = Buffer.from('{"type":');
 const SEAL_BYTES = sealOf(0).length;
 
-/** All that was acknowledged before `from` is in the mark, and nothing from after `to`. ISO times sort as text. */
+/**
+ * The mark includes every write that was acknowledged before `from`, and nothing from after `to`. ISO times sort as
+ * text.
+ */
 export interface Mark {
   readonly from: string;
   readonly to: string;

@@ -1,7 +1,7 @@
 /**
  * Reads and checks an archive, even while it is being written.
  *
- * Invariant: a checkpoint is returned only if all of its base before it is as it was written.
+ * Invariant: a checkpoint is returned only if its base is intact up to that checkpoint.
  */
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -74,7 +74,7 @@ export class ArchiveReader {
     this.directory = directory;
     this.#keyspace = keyspace;
     this.#progress = progress;
-    // This is read first, so that the files have the mark even if the archiver goes on.
+    // This is read first, so that the files have the mark even if the archiver keeps writing.
     this.#lastMarkText = unlessMissing(() => readFileSync(join(directory, LAST_MARK), "utf8"));
     this.bases = basesIn(directory);
   }

@@ -8,7 +8,7 @@ import { fileLines } from "./file-lines.js";
 const MEMORY_CHARS = 24 * 1024 * 1024;
 const LINE_CHARS = 200;
 const WRITE_CHARS = 256 * 1024;
-/** So many runs of one size are merged into one, because a merge holds a line of each run in memory. */
+/** This many runs of one size are merged into one, because a merge holds a line of each run in memory. */
 const FAN_IN = 16;
 
 type Lines = Iterator<string, undefined> & Iterable<string>;
@@ -54,7 +54,7 @@ export class LineSorter {
     const file = openSync(path, "wx+", 0o600);
     const runs = [...(this.#runs[level] ?? []), file];
     this.#runs[level] = runs;
-    // Without a name, not even a killed process leaves the file behind.
+    // Unlink the file immediately, so that even a killed process does not leave it behind.
     unlinkSync(path);
     let text = "";
     for (const line of lines) {

@@ -14,7 +14,7 @@ export function isoOf(timeMs: number): string {
   return new Date(timeMs).toISOString();
 }
 
-/** What a clock shows that is `offset` minutes ahead of UTC. Default: the local clock. */
+/** Formats the time for a zone that is `offset` minutes ahead of UTC. Default: the local zone. */
 function clockAt(timeMs: number, offset = -new Date(timeMs).getTimezoneOffset()): string {
   return isoOf(timeMs + offset * MINUTE_MS).slice(0, -1);
 }

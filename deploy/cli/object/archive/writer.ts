@@ -157,7 +157,7 @@ export class ArchiveWriter {
   /** `gap` says why the base cannot be continued. */
   endBase(gap?: string): void {
     this.finishFile();
-    // Without a mark it is of no use, and listings that keep failing would fill the disk.
+    // A base without a mark is useless, and listings that keep failing would fill the disk.
     if (this.#base !== undefined && this.isListing) this.#deleteBase(this.#base.header.base);
     if (gap !== undefined) this.#options.note(`warning: the archive needs a new base, because ${gap}`);
     this.#base = undefined;
@@ -266,7 +266,7 @@ export class ArchiveWriter {
     try {
       fs.writeFileSync(file.descriptor, bytes);
     } catch (error) {
-      // A part may be written, so this file must not be finished as it is.
+      // The write may be partial, so this file must not be finished as it is.
       this.close();
       throw error;
     }
