@@ -117,7 +117,7 @@ function portOf(server: Server): number {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-describe("drumline: wrong use", () => {
+describe("drumline: usage errors", () => {
   it("usage errors exit 2 with one line and a hint", async (t) => {
     const command = oneProcess(t, await tempDir());
     const cases: readonly (readonly [string, RegExp])[] = [
@@ -276,7 +276,7 @@ describe("drumline: a NodeHost process", () => {
     await eventually("ready", async () => (await fetch(`http://${ready["httpAddress"]}/readyz`)).ok || undefined);
   });
 
-  it("locks its directory, and stops in order", async (t) => {
+  it("locks its directory, and shuts down gracefully", async (t) => {
     const dir = await tempDir();
     const args = ["nodehost", "--data", "h", "--ports", "0", "--nats", NOWHERE, ...QUIET];
     const first = await start(t, dir, [...args, "--deployment-id", "5"]);

@@ -44,7 +44,7 @@ test("a bound is a boolean, or a size within the limits", () => {
   assert.throws(() => boundOfFlag("objects.ts"), { code: "DL_ERR_INVALID_ARGUMENT" });
 });
 
-test("a cursor outlasts a restart and a split on disk, and not an older copy of the directory", async (t) => {
+test("a cursor survives a restart and a split on disk, but not a return to an older copy of the directory", async (t) => {
   const [data, older, mirror] = [await tempDir(), await tempDir(), new Mirror()];
   const first = await opened(t, data, { storage: "disk", changeLog: "64KiB" });
   await first.import(shelves(20, 3));

@@ -42,7 +42,7 @@ async function site(t: TestContext, data: string, version: number) {
   return { drumline, room: drumline.object(Room, "a"), page: pageOf(t, url, "ann") };
 }
 
-test("the watch and the follow of an object that a rollback has left refused fail", async (t) => {
+test("watch and follow fail for an object that the rolled-back code refuses", async (t) => {
   const data = await tempDir();
   const released = await site(t, data, 2);
   await released.room.say("of version 2");

@@ -21,7 +21,7 @@ function masterOf(world: World, lastPlan?: Plan): Master {
   } as unknown as Master;
 }
 
-test("a full disk is counted by the next scrape, as the shard that it stops is at once", async () => {
+test("the next scrape counts a full disk, and the shard that it stops", async () => {
   const world = World.ready(3, [{}]);
   for (const host of world.hosts.values()) Object.assign(host.disk, { diskSizeBytes: 1e9, diskFull: true });
   for (const host of world.hosts.values()) {
@@ -38,7 +38,7 @@ test("a full disk is counted by the next scrape, as the shard that it stops is a
   assert.equal(values.get("drumline_master_disks_nearly_full"), 3);
 });
 
-test("scrapes within ten seconds share one forecast of room", async () => {
+test("scrapes within ten seconds share one capacity forecast", async () => {
   const world = World.ready(3, [{}]);
   const [master, scrapes] = [masterOf(world, world.step()), {}];
   let forecasts = 0;
@@ -53,7 +53,7 @@ test("scrapes within ten seconds share one forecast of room", async () => {
   assert.deepEqual(counts, [1, 1, 2]);
 });
 
-test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
+test("a host that its peers cannot reach counts as away, although it still reports to the masters", () => {
   const world = World.ready(5);
   const master = masterOf(world);
   const values = new Map<string, number>();

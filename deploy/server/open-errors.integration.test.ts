@@ -103,7 +103,7 @@ test("onError gets the thrown errors of calls, tasks and effects, and may fail i
   assert.ok(printed().filter((line) => line.includes("onError has failed")).length >= 7);
 });
 
-test("without a logger, what no caller gets is printed with its cause", async (t) => {
+test("without a logger, an error that reaches no caller is printed with its cause", async (t) => {
   const { job, printed, idle } = await opened(t);
   await assert.rejects(job.fail(), /a bug \(code EBUG\); caused by Error: the root/);
   await job.go("declined").then(idle);

@@ -91,7 +91,7 @@ test("a new directory becomes a deployment with one voter, no TCP port and no ha
   assert.throws(() => masterSocketOf(data), /no deployment of one process runs/);
 });
 
-test("a directory is opened once at a time, also after it has moved, and a restart raises no alarm", async (t) => {
+test("a directory cannot be opened twice, also after it has moved, and a restart raises no alarm", async (t) => {
   const data = await copyOfUsed();
   const lines: string[] = [];
   const drumline = await opened(t, data, { shards: 3, logger: recording(lines) });
@@ -107,7 +107,7 @@ test("a directory is opened once at a time, also after it has moved, and a resta
   assert.ok(!lines.includes("shard.quorumLost"), lines.join());
 });
 
-test("automatic shards begin with one, can be turned on later, and yield to the number of an operator", async (t) => {
+test("automatic shards begin with one, can be turned on later, and do not override a number that an operator has set", async (t) => {
   const start = async (data: string, order?: { readonly shards: number }) => {
     const lines: string[] = [];
     const drumline = await opened(t, data, { shards: "auto", logger: recording(lines) });

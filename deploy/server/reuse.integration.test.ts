@@ -85,7 +85,7 @@ test("calls, watches, and waiting timers and effects use the new code, and a run
   assert.equal(seen.at(-1), "new handler");
 });
 
-test("types come and go, and a new version migrates and gets its index while commands are under way", async (t) => {
+test("types come and go, and a new version migrates and gets its index while commands are in flight", async (t) => {
   const reopen = opener(t, await tempDir());
   let onAdd = (): void => {};
   const First = defineObject("counter", {
@@ -126,7 +126,7 @@ test("types come and go, and a new version migrates and gets its index while com
   );
 });
 
-test("callers share one deployment by its real directory, also at once and from another copy", async (t) => {
+test("callers share one deployment by its real directory, also concurrently and from another copy of the package", async (t) => {
   const folder = await tempDir();
   symlinkSync(folder, join(folder, "link"));
   const data = join(folder, "data");
@@ -166,7 +166,7 @@ test("a caller that waits for a failing start opens the directory itself", async
   await failing;
 });
 
-test("a page gets no row that the new authorize refuses, although the state is the same", async (t) => {
+test("a browser client gets no row that the new authorize refuses, although the state is the same", async (t) => {
   const reopen = opener(t, await tempDir());
   const roomOf = (isPrivate: boolean) =>
     defineObject("room", {

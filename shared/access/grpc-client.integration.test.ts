@@ -48,7 +48,7 @@ test("a client of masters leaves no socket in a TLS handshake", { timeout: HANG_
   await Promise.all([closed, asked]);
 });
 
-test("a question to a silent host leaves no socket in a TLS handshake", { timeout: HANG_MS }, async (t) => {
+test("a request to a silent host leaves no socket in a TLS handshake", { timeout: HANG_MS }, async (t) => {
   const { address, greeted } = await frozenServer(t);
   const abort = new AbortController();
   const asked = assert.rejects(
@@ -59,7 +59,7 @@ test("a question to a silent host leaves no socket in a TLS handshake", { timeou
   await Promise.all([closed, asked]);
 });
 
-test("the time for the answer to a keepalive begins anew while data arrives", { timeout: HANG_MS }, async (t) => {
+test("the keepalive timeout restarts while data arrives", { timeout: HANG_MS }, async (t) => {
   const { address, greeted } = await frozenServer(t);
   const access = new Access({});
   const options = { "grpc.keepalive_time_ms": 1, "grpc.keepalive_timeout_ms": HANG_MS };

@@ -173,7 +173,7 @@ for (const { title, skip, start, startWithUser } of SERVERS) {
         }));
     }
 
-    it("without or with wrong credentials: Authorization Violation", () =>
+    it("missing or wrong credentials cause an Authorization Violation", () =>
       scenario(startWithUser, async (open, port) => {
         const { client: wrong, info } = await RawClient.greet(port);
         assert.equal(info.get("auth_required"), true);

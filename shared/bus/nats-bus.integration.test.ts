@@ -193,7 +193,7 @@ describe("NATS bus", () => {
       sender.close();
     }));
 
-  it("foreign messages are dropped and counted", () =>
+  it("messages in another format are dropped and counted", () =>
     withWorld({}, async ({ broker, bus }) => {
       const { said, logger } = notes();
       const one = bus({ env: createRealEnv({ logger }) });
@@ -228,7 +228,7 @@ describe("NATS bus", () => {
       await bus({ servers: `nats://u:p%40ss@127.0.0.1:${relay.port}` }).ready(PATIENCE);
     }));
 
-  it("token", () =>
+  it("authenticates with a token", () =>
     withWorld({ token: "t" }, async ({ bus }) => {
       await bus({ token: "t" }).ready(PATIENCE);
     }));
@@ -281,7 +281,7 @@ describe("NATS bus", () => {
     }
   });
 
-  it("subscribes again after a reload has denied a subscription, and says meanwhile that it cannot hear", {
+  it("subscribes again after a reload has denied a subscription, and reports the lost subscription meanwhile", {
     skip: skipWithoutNatsServer(),
   }, async (t) => {
     const config = join(await tempDir(), "nats.conf");
@@ -351,7 +351,7 @@ describe("NATS bus", () => {
       assert.equal(Buffer.compare(await one.request("echo", payload, PATIENCE), payload), 0);
     }));
 
-  it("addresses: invalid ones are refused at once, without showing a password", () => {
+  it("addresses: invalid ones are rejected immediately, without showing a password", () => {
     const env = createRealEnv();
     for (const servers of ["", "http://x:1", "nats://", "nats://h:99999", "nats://u:secret@h:x", []]) {
       assert.throws(

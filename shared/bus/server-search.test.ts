@@ -14,7 +14,7 @@ function searcher(seed: number, clock: { nowMs: number }) {
   return { movedMs, search: new ServerSearch({ move: () => movedMs.push(clock.nowMs) > 0 }, env, "anybody") };
 }
 
-test("it moves after the timeout, then more and more rarely, and begins anew when it has heard somebody", () => {
+test("a process moves after the timeout, then backs off, and resets the backoff when a message arrives", () => {
   const clock = { nowMs: 0 };
   const { movedMs, search } = searcher(1, clock);
   for (; clock.nowMs < 100_000; clock.nowMs += STEP_MS) search.look(clock.nowMs, TIMEOUT_MS);

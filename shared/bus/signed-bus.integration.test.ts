@@ -110,7 +110,7 @@ test("accept: messages without a valid signature are delivered with the reason",
   assert.deepEqual(parts.lines, []);
 });
 
-test("require: they are dropped, and logged once per minute and sender, with the remedy", async () => {
+test("require: messages without a valid signature are dropped, and logged once per minute and sender, with the remedy", async () => {
   const parts = await rig("require");
   for (const [forge] of await forgeries(parts)) assert.deepEqual(await parts.takenOf(forge), []);
   const { world, lines, anybody, takenOf } = parts;

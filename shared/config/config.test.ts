@@ -43,7 +43,7 @@ test("flags take precedence over environment, environment over file, file over d
   assert.equal(origins.heartbeatTicks, "default");
 });
 
-test("text forms of lists, labels, and durations", () => {
+test("lists, labels and durations are parsed from strings", () => {
   const flags = {
     masters: "7400,db2:7410",
     labels: "zone=a,machine=m=1",
@@ -57,7 +57,7 @@ test("text forms of lists, labels, and durations", () => {
   assert.deepEqual(values.apps, ["kv", "./x.js"]);
 });
 
-test("YAML lists and maps", () => {
+test("lists and maps are read from YAML", () => {
   const yaml = "masters: [7400, 'a:1']\nnats:\n  - nats://a:4222\n  - tls://b:4222\nlabels: {zone: a}\n";
   const { values } = loadConfig("nodehost", sources({ yaml }));
   assert.deepEqual(values.masters, ["127.0.0.1:7400", "a:1"]);
@@ -65,7 +65,7 @@ test("YAML lists and maps", () => {
   assert.deepEqual(values.labels, { zone: "a" });
 });
 
-test("defaults", () => {
+test("settings that are not given have their defaults", () => {
   const { values } = loadConfig("nodehost", sources());
   assert.equal(values.downAfter, 300_000);
   assert.equal(values.shutdownTimeout, 15_000);
@@ -126,7 +126,7 @@ test("a refused value is named with its source and the valid values", () => {
   assert.match(message, /rttMs is "fast" \(from --rtt-ms\), expected an integer from 1 to 60000/);
 });
 
-test("invalid values", () => {
+test("invalid values are rejected", () => {
   const cases: [Record<string, unknown>, RegExp][] = [
     [{ downAfter: "1s" }, /downAfter is "1s"/],
     [{ downAfter: 5000 }, /downAfter is 5000/],
@@ -152,7 +152,7 @@ test("invalid values", () => {
   for (const [flags, expected] of cases) assert.match(refusal({ flags }), expected);
 });
 
-test("several instances: auto or a number; settings that name one host are refused with the remedy", () => {
+test("instances is auto or a number, and cannot be combined with settings for a single host", () => {
   const of = (flags: object) => loadConfig("nodehost", sources({ flags: { ...flags } })).values.instances;
   assert.deepEqual([of({}), of({ instances: "4" }), of({ instances: "Auto" })], [1, 4, "auto"]);
   assert.equal(of({ instances: "2", httpAddress: "127.0.0.1:7502" }), 2, "it only says where to listen");
@@ -236,7 +236,7 @@ test("deployment ids are safe integers from 1", () => {
   assert.equal(newDeploymentId({ hex: () => "00000000000000" }), 1);
 });
 
-test("and durations survive a round trip", () => {
+test("any duration survives formatting and parsing", () => {
   fc.assert(fc.property(fc.nat(10 ** 9), (ms) => assert.equal(parseDuration(durationText(ms)), ms)));
   assert.deepEqual([parseDuration("1.5s"), parseDuration("5"), parseDuration("5 x")], [1500, undefined, undefined]);
   for (const [text, ms] of Object.entries({
@@ -307,7 +307,7 @@ test("values as people type them mean the same as the canonical form", () => {
   assert.deepEqual([data, region], ["/data", "north"]);
 });
 
-test("a text that is probably a mistake is refused, with the cause", () => {
+test("a string that is probably a mistake is rejected, and the error names the cause", () => {
   const cases: [Record<string, unknown>, RegExp][] = [
     [{ data: '"/data"' }, /data is .* its quotes are taken as part of it: remove them/],
     [{ data: "~/drumline" }, /~ is not replaced here: give the whole path/],

@@ -37,7 +37,7 @@ test("a frequent error hides no other, and its next line says how many were left
   ]);
 });
 
-test("lines that are all of another kind are limited, too", () => {
+test("lines are also limited if each has a different kind", () => {
   const budget = new LineBudget(1_000);
   const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
   assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);

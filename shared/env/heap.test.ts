@@ -6,7 +6,7 @@ import { oldGenerationBytes, realHeap, warnOfHeaps } from "./heap.js";
 
 const MIB = 2 ** 20;
 
-test("the old generation is what the young one leaves of the heap", () => {
+test("the old generation's limit is the heap limit minus the young generation", () => {
   const old = (wholeMib: number, flags: string): number => oldGenerationBytes(wholeMib * MIB, flags) / MIB;
   assert.equal(old(448, "--max-semi-space-size=64"), 256);
   assert.equal(old(448, "--max_semi_space_size 48"), 256);
@@ -34,7 +34,7 @@ test("hosts whose heaps leave too little memory for the rest of their processes 
   );
 });
 
-test("a requested collection measures a heap that has become emptier", async (t) => {
+test("a requested collection reports that the live heap has shrunk", async (t) => {
   const sizes: number[] = [];
   const collections = realHeap.onCollected((bytes) => sizes.push(bytes));
   t.after(() => collections.cancel());

@@ -59,7 +59,7 @@ test("the text equals the output of prom-client for the same values", async () =
   assert.equal(Math.round(1_000 * sumOf("drumline_c_seconds_sum")), Math.round(sumOf("drumline_c_ms_sum")));
 });
 
-test("a name has one kind", () => {
+test("a name cannot be used for two kinds of metric", () => {
   const metrics = new TextMetrics();
   metrics.counter("a", "A");
   assert.throws(() => metrics.gauge("a", "A"), AssertionError);

@@ -100,7 +100,7 @@ test("all instances start, and each learns which others are not ready", async ()
   await world.supervisor.ready;
 });
 
-test("one crash restarts one instance, after pauses that double and begin anew when it was steady", () => {
+test("a crashed instance is restarted with a backoff that resets after it has stayed ready", () => {
   const world = new World(2);
   for (const child of world.running.values()) child.ready(undefined);
   world.news();
@@ -132,7 +132,7 @@ test("an instance that cannot start does not disturb the others", () => {
   assert.ok(world.running.has(1));
 });
 
-test("if every instance fails at the first start, the cause is told and nothing is started again", async () => {
+test("if every instance fails at the first start, the cause is reported and none is restarted", async () => {
   const world = new World(2);
   world.fail(2, new OpError("DL_ERR_INVALID_CONFIG", "natsCa is missing"));
   world.fail(1, new OpError("DL_ERR_INVALID_CONFIG", "natsCa is missing"));
@@ -144,7 +144,7 @@ test("if every instance fails at the first start, the cause is told and nothing 
   assert.equal(await world.supervisor.stop(1_000), true);
 });
 
-test("stopping asks all, waits for all, and starts none again", async () => {
+test("stop asks every instance to exit, waits for them, and restarts none", async () => {
   const world = new World(3);
   for (const child of world.running.values()) child.ready(undefined);
   world.exit(3);
@@ -160,7 +160,7 @@ test("stopping asks all, waits for all, and starts none again", async () => {
   assert.equal(await stopped, false, "one did not end in order");
 });
 
-test("the first instance keeps directory and ports, the others are found below and above", async () => {
+test("the first instance keeps its directory and ports, and the others get subdirectories and higher ports", async () => {
   assert.deepEqual(
     [1, 2, 3].map((i) => instanceDirectory("data", i)),
     ["data", join("data", "instances", "2"), join("data", "instances", "3")],

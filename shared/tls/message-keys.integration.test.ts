@@ -146,7 +146,7 @@ test("a certificate with an empty subject signs, and is known by its other names
   assert.match(keys.whyUnverified(Buffer.from("other"), signedWith(nameless)), /^DNS:a\.example signed another/);
 });
 
-test("a CA that was renewed with its key holds after its previous certificate has ended", () => {
+test("a CA that was renewed with the same key stays valid after its previous certificate expires", () => {
   const [ending, renewed] = [ca.renewed(1), ca.renewed(20)];
   for (const order of [
     [ending, renewed],

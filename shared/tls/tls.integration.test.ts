@@ -72,7 +72,7 @@ test("invalid certificate files are refused with their name and the valid form",
   );
 });
 
-test("renewed files are loaded; half of a renewal, and an expiry that is near, are logged once", async () => {
+test("renewed files are loaded; an incomplete renewal and an approaching expiry are logged once", async () => {
   const { lines, logger } = recordingLogger();
   const files = ca.issue("renewed");
   const clock = { ms: Date.now() };
@@ -213,7 +213,7 @@ test("certificates without a line break between them are all used", async (t) =>
   }
 });
 
-test("a certificate identifies a host by its purposes, other callers by one unit of its subject", () => {
+test("a host is identified by its extended key usage, and other callers by an organizational unit", () => {
   const both = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"];
   const subject = (OU?: string | string[]) => ({
     CN: "x",
@@ -269,7 +269,7 @@ test("tokens: only in a private file, never in an error; a removed one becomes i
   }
 });
 
-test("a refused change of a file is told, also by a metric, until the file can be used again", async () => {
+test("a rejected file is reported, also by a metric, until it is valid again", async () => {
   const path = ca.path("refused-tokens");
   writeFileSync(path, `admin ann ${"a".repeat(32)}\n`, { mode: 0o600 });
   const values: number[] = [];

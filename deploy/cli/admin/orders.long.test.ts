@@ -83,7 +83,7 @@ test("an operator moves a replica and a leadership to a named host, and is told 
   assert.ok(events.some((e) => e.kind === "shard.leader"));
 });
 
-test("an order for good exits 1 without --yes, and 0 with --dry-run; both change nothing", async (t) => {
+test("an irreversible command changes nothing and exits 1 without --yes, or 0 with --dry-run", async (t) => {
   const d = await Deployment.open(t, 2);
   const drumline = command(d);
   await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 1, key: "k", name: "one" });

@@ -24,7 +24,7 @@ class Printed extends Output {
   }
 }
 
-test("shard list --sort shows the load, the highest first; shard show also how far a copy is", async (t) => {
+test("shard list --sort shows the load, the highest first; shard show adds the progress of a snapshot transfer", async (t) => {
   const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0 };
   const copy = { sentBytes: 12e6, totalBytes: 4e8, bytesPerSecond: 4e6 };
   const replicas = [{ replicaId: 1, hostId: "e5cebd43-0000-4000-8000-00000000000a", isLeader: true }, { replicaId: 2 }];
@@ -98,7 +98,7 @@ test("a row of host list fits a terminal of 80 columns", async (t) => {
   assert.ok(first.length <= 80, `${first.length} columns`);
 });
 
-test("hosts of one machine stand together, and --machines sums them up", async (t) => {
+test("hosts of one machine are listed together, and --machines sums them up", async (t) => {
   const load = { replicas: 3, leaders: 1 };
   const db1 = { ...HOST, load, labels: { machine: "db1" } };
   const down = { state: "down", reason: "silent for 9.0 s", silentMs: 9_000 };

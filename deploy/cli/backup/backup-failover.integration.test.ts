@@ -50,7 +50,7 @@ test("list, verify, retention and status cover the backups of all masters", asyn
   assert.equal(existsSync(first.directory), false);
 });
 
-test("the next leader waits for a backup that goes on, and makes up for one whose master ends", async (t) => {
+test("the next leader waits for a running backup, and repeats one whose master has died", async (t) => {
   const { b, leader, status } = await open(t);
   const host = b.hosts[0] ?? assert.fail();
   let release = (): void => {};

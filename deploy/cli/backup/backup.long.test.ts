@@ -14,7 +14,7 @@ function flip(file: string): void {
   writeFileSync(file, bytes.with(-40, (bytes.at(-40) ?? 0) ^ 1));
 }
 
-test("a damaged or incomplete backup is refused by name, and nothing is created", async (t) => {
+test("a damaged or incomplete backup is rejected with an error that names the file, and nothing is created", async (t) => {
   const b = await BackedUp.open(t, { shards: 2 });
   const main = await b.connect();
   const credit = () => Promise.all(["a", "b", "c", "d", "e", "f"].map((key) => account(main, key).credit(1)));
@@ -115,7 +115,7 @@ test("a host that dies between pin and write costs a second cut, not the backup"
   await b.ok("backup", "verify", downloaded);
 });
 
-test("through any master a backup shows its progress, and a download that is left ends", async (t) => {
+test("a backup shows its progress through any master, and an abandoned download is ended", async (t) => {
   const b = await BackedUp.open(t, { shards: 1 });
   const leaderId = await b.d.leaderId();
   const [, follower] = [...b.d.masters].find(([id]) => id !== leaderId) ?? assert.fail();

@@ -24,7 +24,7 @@ async function sumOf(client: ObjectClient): Promise<number> {
 
 const REPEATED_IDS = /warning: timers of objects give new effects the ids of those since the backup/;
 
-test("a keyspace that was backed up under load, spoiled and deleted comes back exactly", async (t) => {
+test("a keyspace that was backed up under load, corrupted and deleted is restored exactly", async (t) => {
   const b = await BackedUp.open(t, { hosts: 3, shards: 3 });
   const main = await b.connect();
   const note = { big: 2n ** 70n, set: new Set(["ä 😀"]), bytes: new Uint8Array(randomBytes(60_000)) };
@@ -82,7 +82,7 @@ function uploadsIn(b: BackedUp, i: number): (name: string) => string[] {
   return (name) => (name === "uploads" ? readdirSync(b.d.pathOf(`h${i}/uploads`)) : []);
 }
 
-test("a copy is paused, and a message that was delivered but is still in its outbox runs once", async (t) => {
+test("a restored keyspace is paused, and a message that was delivered but is still in its outbox runs once", async (t) => {
   const b = await BackedUp.open(t, { shards: 2 });
   const main = await b.connect();
   const [[payer = "", other = ""], [payee = "", waiter = ""]] = [keysOfShard(0), keysOfShard(1)];

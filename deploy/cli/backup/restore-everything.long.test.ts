@@ -58,7 +58,7 @@ test("rebuilt masters and new hosts with the old names get everything back, with
   assert.deepEqual(await objectsOf(await b.connect()), expected);
 });
 
-test("a new deployment of one host takes everything, in place of its empty keyspace", async (t) => {
+test("a backup is restored into a new single-host deployment, and replaces its empty keyspace", async (t) => {
   const { expected, from } = await filled(await BackedUp.open(t, { hosts: 2, shards: 3 }));
   const b = await BackedUp.open(t, { shards: 2 });
   const everything = ["restore", "--from", from, "--everything"];

@@ -23,7 +23,7 @@ async function assertBalances(b: BackedUp, keyspace: string): Promise<void> {
   assert.deepEqual(balances, [...KEYS.keys()]);
 }
 
-test("a backup that is ordered during splits waits for one, and its copies keep the unequal ranges", async (t) => {
+test("a backup waits for a running split, and keyspaces restored from it keep the unequal ranges", async (t) => {
   const b = await BackedUp.open(t, { shards: 1 });
   const expected = await filled(b);
   await growTo(b, 2);
@@ -63,7 +63,7 @@ test("a backup that is ordered during splits waits for one, and its copies keep 
   assert.match((await b.run(...create, ...copies)).err, /would get slots \d+ to \d+, but has an object in slot/);
 });
 
-test("lost shards return to a backup from after their split, and not to one from before it", async (t) => {
+test("lost shards can be restored from a backup made after their split, but not from an earlier one", async (t) => {
   const b = await BackedUp.open(t, { shards: 1 });
   const expected = await filled(b);
   const before = await b.download("before");

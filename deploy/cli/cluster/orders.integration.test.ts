@@ -56,7 +56,7 @@ function settingsOf(flags: object): MachineSettings {
   return machineSettingsOf(loadConfig("serve", { flags: all, env: {}, file: undefined }));
 }
 
-test("grow moves the master once, goes on after each interruption, and closes the directory to one process", async () => {
+test("grow moves the master once, resumes after each interruption, and ends single-process use of the directory", async () => {
   const { dir, data, config, order, claim } = await project();
   await assert.rejects(order("grow"), /holds no deployment/);
   assert.ok(!existsSync(data) && !existsSync(config));
@@ -139,7 +139,7 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
   assert.match(await grow("", {}, { masters: "127.0.0.1,b,c" }), /^OpError.*cannot reach it/);
 });
 
-test("--master with the directory of one machine of several stands for the masters in its settings", async () => {
+test("--master with the directory of a cluster machine uses the masters in its settings", async () => {
   const { data, config, order } = await project();
   await order("found");
   assert.deepEqual(masterAddresses(data, config, assert.fail), ["a:7401", "b:7401", "c:7401"]);

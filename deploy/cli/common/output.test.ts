@@ -18,7 +18,7 @@ test("a table shows control characters as escapes, and keeps its columns", (t) =
   assert.ok(head?.includes(`${"KEY".padEnd(SHOWN.length)}  WHY`));
 });
 
-test("so do failures, results as JSON, and the log as JSON", (t) => {
+test("failures, JSON results and JSON logs escape control characters", (t) => {
   const error = new OpError("DL_ERR_INVALID_ARGUMENT", KEY);
   const texts = [failureText(error, false), failureText(error, true)];
   createPinoLogger({ level: "info", stream: { write: (line) => texts.push(line) } }).info({ key: KEY }, "");

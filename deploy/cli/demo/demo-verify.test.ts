@@ -43,7 +43,7 @@ function infos(world: World): NodeHostInfo[] {
   });
 }
 
-test("three voters that run on their hosts are at full strength", () => {
+test("a shard whose three voters run on their hosts is fully replicated", () => {
   const placed = votersAtStrength(1, 3, infos({}));
   assert.ok(typeof placed !== "string", String(placed));
   assert.deepEqual(
@@ -52,7 +52,7 @@ test("three voters that run on their hosts are at full strength", () => {
   );
 });
 
-test("not at full strength: no leader, wrong number of voters, a leftover learner, a stopped or faulty voter", () => {
+test("not fully replicated: no leader, wrong number of voters, a leftover learner, a stopped or faulty voter", () => {
   const why = (world: World): string => String(votersAtStrength(1, 3, infos(world)));
   assert.match(why({ leader: 9 }), /no leader/);
   assert.match(why({ voters: [1, 2] }), /has 2 voters/);

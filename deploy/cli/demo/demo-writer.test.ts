@@ -85,7 +85,7 @@ test("an unknown outcome is counted and never retried: a new value follows", asy
   assert.equal(writer.ledger.unknown, 1);
 });
 
-test("a certain refusal is retried elsewhere at once with the same value, and after a round with a pause", async () => {
+test("a rejected write is retried immediately on another host, and after a pause once all have rejected it", async () => {
   const script = new Script();
   const writer = new ShardWriter(1, script);
   writer.nudge();
@@ -106,7 +106,7 @@ test("a certain refusal is retried elsewhere at once with the same value, and af
   assert.equal(writer.ledger.refusals, 3);
 });
 
-test("while a write waits, another one starts every 200 ms, up to 8 at once", () => {
+test("while a write waits, another one starts every 200 ms, up to 8 in flight", () => {
   const script = new Script();
   const writer = new ShardWriter(1, script);
   for (let ms = 0; ms < 5_000; ms += 50) {

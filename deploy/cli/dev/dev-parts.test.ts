@@ -48,7 +48,7 @@ test("a directory keeps its deployment, and is refused while it is used or if it
   assert.deepEqual(readdirSync(project), ["drumline.yaml"]);
 });
 
-test("the terminal gets the application's lines and errors, and none of the host's routine", () => {
+test("the terminal gets the application's lines and errors, but not the host's routine log lines", () => {
   const shown = (stream: "stdout" | "stderr", value: string | object, json = false): string[] => {
     const lines: string[] = [];
     const [line, note] = [(text: string) => lines.push(`out ${text}`), (text: string) => lines.push(`err ${text}`)];

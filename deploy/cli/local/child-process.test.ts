@@ -21,7 +21,7 @@ async function run(t: TestContext, script: string): Promise<DrumlineProcess> {
 const READY = 'console.log(JSON.stringify({ event: "ready", apiAddress: "127.0.0.1:7" }));';
 const STAY = "setInterval(() => {}, 1000);";
 
-test("a child is ready after its first ready line, and stops in order", async (t) => {
+test("a child is ready after its first ready line, and shuts down gracefully", async (t) => {
   const child = await run(t, `process.on("SIGTERM", () => process.exit(0)); console.log("hello"); ${READY} ${STAY}`);
   assert.equal((await child.ready()).apiAddress, "127.0.0.1:7");
   assert.ok(child.running && child.pid > 0);

@@ -76,7 +76,7 @@ async function open(t: TestContext, modules: readonly ObjectDefinition[][], opti
 
 const order = (key: string) => ({ keyspace: "main", type: "order", key });
 
-test("objects are called, shown and listed, and their errors are told", async (t) => {
+test("objects are called, shown and listed, and their errors are reported", async (t) => {
   const { call, jsonCall, told, said } = await open(t, [[Order]]);
   const run = (key: string, method: string, json?: string) => told(callObject(call, order(key), method, json));
   for (const key of ["o", "o-1", "o-17", "o-1 ü", "o-2"]) assert.equal(await run(key, "add", "[5]"), "0: 5");
@@ -170,7 +170,7 @@ test("states, arguments and exceptions need role admin", async (t) => {
   await assert.rejects(direct.callObject(operationCall(1, "failedCalls", { shardIds: [1, 2] }), PATIENT), denied);
 });
 
-test("a name that only some hosts have is no mistake of the caller", async (t) => {
+test("a name that only some hosts know is not reported as the caller's mistake", async (t) => {
   const initial = () => ({ n: 0 });
   const Old = defineObject("order", { initial, commands: {} });
   const New = defineObject("order", {

@@ -31,7 +31,7 @@ test("null is a missing version or alarm", async () => {
   assert.deepEqual(await keysOf('{"type":"a","key":"b","version":null,"state":{},"wakeAt":null}'), ["b"]);
 });
 
-test("counts are passed on, and a line with rows and a null as its state is no object", async () => {
+test("counts are passed on, and a line with rows and a null state does not count as an object", async () => {
   const counts = { separateRows: { m: 1 }, separateTimers: 2 };
   const lines = [
     { state: null, collection: "m", rows: [] },
@@ -65,7 +65,7 @@ test("a wrong line is named", async () => {
   await assert.rejects(keysOf("", `${file}.missing`), /missing cannot be read/);
 });
 
-test("a damaged file is read, or refused by its name", async () => {
+test("a damaged export either parses, or fails with an error that names the file", async () => {
   const random = seededRandom(1);
   for (let round = 0; round < 200; round++) {
     const bytes = Buffer.from(`${lineOf("a")}\n${lineOf("b")}`).map((byte) =>

@@ -23,7 +23,7 @@ async function outcomeOf(flags: object): Promise<string> {
   return [apiAddress, httpAddress, ...log].join(" ");
 }
 
-test("with certificates and other machines, all ports but that without a login are bound to all interfaces", async () => {
+test("with certificates and other machines, all ports except the unauthenticated HTTP port are bound to all interfaces", async () => {
   const widened = /^0\.0\.0\.0:7501 a:7502 warn a is the loopback address 127\.0\.1\.1 /;
   assert.match(await outcomeOf({ ...TLS, masters: "a:7400,b:7400" }), widened);
   assert.match(await outcomeOf({ ...TLS, nats: "nats://user:secret@b:4222" }), widened);

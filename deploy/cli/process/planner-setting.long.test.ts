@@ -19,7 +19,7 @@ const MODULE = `export function plan({ hosts, shards }) {
   return shards.map(({ shardId }) => ({ shardId, voters }));
 }`;
 
-test("plan says that the module is missing, then what it wants in vain; then its shard moves", async (t) => {
+test("plan reports a missing module, then an impossible placement, and a valid placement moves the shard", async (t) => {
   const folder = await tempDir();
   const start = (name: string, args: readonly string[]) => {
     const child = new DrumlineProcess({ name, args: [MAIN, "--json", ...args], logPath: join(folder, `${name}.log`) });

@@ -55,7 +55,7 @@ for (const type of ["module", "commonjs", undefined]) {
   });
 }
 
-test("installed packages stay in their places, and linked sources are compiled", async () => {
+test("installed packages are not bundled, and linked sources are compiled", async () => {
   const directory = await createProject({
     "app.ts": `import { hidden, place } from "common"; import common from "common"; import modern, { url } from "modern";
       import { linked } from "@our/linked"; import { built } from "built"; import manifest from "modern/package.json";
@@ -84,7 +84,7 @@ test("installed packages stay in their places, and linked sources are compiled",
   assert.equal(same?.[1], 2);
 });
 
-test("each file knows its own place, and stack traces name its lines", async () => {
+test("each file sees its own path, and stack traces name its lines", async () => {
   const directory = await createProject({
     "app.ts": `export * from "./lib/part.js"; export * from "./lib/usual.js";
       export const { computed } = await import(["./com", "puted.mjs"].join(""));
@@ -156,7 +156,7 @@ test("the files of a CommonJS project have module, and none of them is the main 
   await assert.rejects(importTypeScript(join(directory, "mixed.ts")), /mixed\.ts has both export and module\.exports/);
 });
 
-test("functions and classes keep their names and places, and run from their text", async () => {
+test("functions and classes keep their names and source positions, and run from their source text", async () => {
   const line = "export const stackOf = (inner = () => 0, more = () => 1) => [inner, more, new Error().stack][2];";
   const { inPage, names, stackOf } = await load({
     "app.ts": `${line}
@@ -184,7 +184,7 @@ test("a project that asks for the types of decorated members is warned", async (
   assert.match(String(warning.mock.calls[0]?.arguments[0]), /emitDecoratorMetadata in .* has no effect/);
 });
 
-test("hosts load objects from TypeScript, also behind JavaScript, and name the place of a mistake", async () => {
+test("hosts load objects from TypeScript, also behind JavaScript, and name the location of a mistake", async () => {
   const directory = await createProject({
     "bank.ts": `import { defineObject } from "drumline/objects"; enum Start { Balance }
       export const Account = defineObject("account", { initial: () => ({ n: Start.Balance }), commands: {} });`,

@@ -55,7 +55,7 @@ test("the user's own flags stay in force", async () => {
   assert.equal((await heapOf(["nodehost"], { options: "--max-old-space-size=300" })).old, 300 * MIB);
 });
 
-test("a server that needs a descriptor of its parent keeps its Node", async () => {
+test("a server that needs an inherited file descriptor does not re-execute Node", async () => {
   const { whole, hasChannel } = await heapOf(["nodehost"], { stdio: ["pipe", "pipe", "pipe", "ipc"] });
   assert.deepEqual([whole, hasChannel], [byDefault, true]);
   assert.equal((await heapOf(["nodehost", "--config", "/dev/fd/63"])).whole, byDefault);

@@ -28,7 +28,7 @@ async function verdictOf(line: string): Promise<string> {
   }
 }
 
-test("an order that would do something else than its options say is refused", async () => {
+test("a command that would not do what its options say is rejected", async () => {
   const cases = [
     ["scheduler limits --copies 0", /--copies is 0/],
     ["scheduler limits --copies 3 --requests-per-host 00", /--requests-per-host is 0/],
@@ -53,7 +53,7 @@ test("an order that would do something else than its options say is refused", as
   }
 });
 
-test("a process, and a command whose result is right all the same, run with a warning", async () => {
+test("a server, or a command whose result is still right, runs with a warning", async () => {
   const cases = [
     ["nodehost --master a:7401", /--master has no effect .* --masters/],
     ["nodehost --data a --data b", /--data is given several times: the last one counts/],
@@ -72,7 +72,7 @@ test("a process, and a command whose result is right all the same, run with a wa
   }
 });
 
-test("options that take effect pass without a word", async () => {
+test("options that take effect cause no warning", async () => {
   const lines = [
     "nodehost --label a=1 --label b=2 --app-module a --app-module b --ports 0 --ports 0",
     "shard create --app kv --place vary=zone --place vary=rack --witnesses 0",
