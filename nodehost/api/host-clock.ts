@@ -8,7 +8,7 @@
  */
 
 import type { Env } from "../../shared/env/env.js";
-import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { machineOf, type Placed } from "../../shared/input/host-port.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -46,7 +46,7 @@ export interface ReplicaTime {
 
 export class HostClock {
   readonly #env: Pick<Env, "now" | "wallClockMs" | "logger">;
-  readonly #warnings: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   #samples: readonly Sample[] = [];
   #offsetMs: number;
   readonly #settlesMs: number;
@@ -60,7 +60,7 @@ export class HostClock {
     this.#fallback = fallback;
     this.#isTrusted = fallback === undefined;
     this.#env = env;
-    this.#warnings = new LogRateLimit(env.now);
+    this.#mayLog = oncePerMinute(env.now);
     this.#offsetMs = env.wallClockMs() - env.now();
   }
 
@@ -129,7 +129,7 @@ export class HostClock {
     this.#isTrusted = true;
     this.#offsetMs = this.#samples.reduce((a, b) => (b.roundTripMs <= a.roundTripMs ? b : a)).offsetMs;
     const differenceMs = this.machineMs - this.now();
-    if (Math.abs(differenceMs) <= DIFFERENCE_MS || !this.#warnings.due("clock")) return;
+    if (Math.abs(differenceMs) <= DIFFERENCE_MS || !this.#mayLog("clock")) return;
     this.#env.logger.warn({ differenceMs }, "the clock of this machine differs from the time of the deployment");
   }
 }

@@ -5,7 +5,7 @@
 
 import type { Metadata } from "@grpc/grpc-js";
 import type { Env } from "../../shared/env/env.js";
-import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { inputBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
@@ -87,14 +87,14 @@ export class DataCalls {
   readonly #registry: RegistryFeed;
   readonly #env: Env;
   readonly #objects: ObjectService;
-  readonly #lookupFailures: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
 
   constructor(host: HostCalls, registry: RegistryFeed, env: Env, objects: ObjectService) {
     this.#objects = objects;
     this.#host = host;
     this.#registry = registry;
     this.#env = env;
-    this.#lookupFailures = new LogRateLimit(env.now);
+    this.#mayLog = oncePerMinute(env.now);
   }
 
   async propose(request: ProposeOnWire, limit: CallLimit): Promise<ProposeReply> {
@@ -201,7 +201,7 @@ export class DataCalls {
   #lookupError(shardId: number, error: unknown): OpError {
     if (isOpError(error)) return error;
     const text = errorText(error);
-    if (this.#lookupFailures.due(`${shardId}`)) {
+    if (this.#mayLog(`${shardId}`)) {
       const stack = isError(error) ? (error.stack ?? text) : text;
       this.#env.logger.error({ shardId, error: stack }, "the application's lookup threw");
     }

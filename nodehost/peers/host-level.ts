@@ -6,7 +6,7 @@
  * an older version can fall below the level at which data was written.
  */
 import type { Env } from "../../shared/env/env.js";
-import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { errorText } from "../../shared/errors.js";
 import {
   FEATURE_LEVEL,
@@ -32,7 +32,7 @@ export class HostLevel {
   /** The levels that peers have reported in their handshakes. */
   readonly peers: PeerLevels;
   readonly #options: HostLevelOptions;
-  readonly #logRateLimit: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   #stored: StoredLevels;
   #wanted: StoredLevels;
   /** The highest level that the masters have announced, durable or not. */
@@ -42,7 +42,7 @@ export class HostLevel {
 
   constructor(options: HostLevelOptions) {
     this.#options = options;
-    this.#logRateLimit = new LogRateLimit(options.env.now);
+    this.#mayLog = oncePerMinute(options.env.now);
     this.#stored = options.stored;
     this.#wanted = options.stored;
     const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);
@@ -63,7 +63,7 @@ export class HostLevel {
 
   /** Adopts the level in force from a master's reply. Resolves when it is durable, or could not be stored. */
   learn(level: number): Promise<void> {
-    if (level > FEATURE_LEVEL && this.#logRateLimit.due("newer")) {
+    if (level > FEATURE_LEVEL && this.#mayLog("newer")) {
       this.#options.env.logger.error({ error: newerNeeded(level) }, "other hosts refuse this host");
     }
     this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL));
@@ -104,7 +104,7 @@ export class HostLevel {
       const version = versionOfLevel(wanted.featureLevel);
       env.logger.info({ ...wanted }, `this data directory needs version ${version} or later from now on`);
     } catch (error) {
-      if (this.#logRateLimit.due("store")) env.logger.warn({ error: errorText(error) }, "feature level not stored");
+      if (this.#mayLog("store")) env.logger.warn({ error: errorText(error) }, "feature level not stored");
     }
   }
 }

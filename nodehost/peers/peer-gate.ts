@@ -8,7 +8,7 @@
  * may not know about the newer incarnation.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
-import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { errorText, type OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { WireMessage } from "../../shared/raft/message.js";
@@ -50,11 +50,11 @@ export class PeerGate implements TransportHandler {
   readonly #refusedPeers: Counter;
   readonly #moved: MovedHosts;
   readonly #twins = new Set<string>();
-  readonly #logRateLimit: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
 
   constructor(options: PeerGateOptions) {
     this.#options = options;
-    this.#logRateLimit = new LogRateLimit(options.env.now);
+    this.#mayLog = oncePerMinute(options.env.now);
     this.#moved = new MovedHosts(options.env, options.transport);
     this.#refusedPeers = options.env.metrics.counter(
       "drumline_peers_refused_total",
@@ -104,7 +104,7 @@ export class PeerGate implements TransportHandler {
   onRefused(peer: Target, error: OpError, byPeer: boolean): void {
     const { code, message } = error;
     const { engine, env } = this.#options;
-    if (engine.refusal === undefined && this.#logRateLimit.due(`${peer} ${code} ${byPeer}`)) {
+    if (engine.refusal === undefined && this.#mayLog(`${peer} ${code} ${byPeer}`)) {
       env.logger.warn({ peer, code, message, byPeer }, byPeer ? "a peer refuses this host" : "a peer is refused");
     }
     if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;

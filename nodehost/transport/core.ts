@@ -4,7 +4,7 @@
  * Invariant: after `close` the handler is not called. So every call of it goes through here, or checks `closed` first.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
-import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { OpError } from "../../shared/errors.js";
 import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
@@ -67,7 +67,7 @@ export class TransportCore {
   readonly #addressBook: AddressBook;
   readonly #live = new Set<Closable>();
   readonly #malformedTotal: Counter;
-  readonly #logRateLimit: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   #handler: TransportHandler | undefined;
   #raftAddress = "";
   #closed = false;
@@ -76,7 +76,7 @@ export class TransportCore {
     this.env = options.env;
     this.tls = options.tls;
     this.tlsPeers = options.tls === undefined ? undefined : new TlsPeers(options.env, options.tls.certificates);
-    this.#logRateLimit = new LogRateLimit(options.env.now);
+    this.#mayLog = oncePerMinute(options.env.now);
     this.limits = options.limits;
     this.durableSequence = options.durableSequence;
     this.decoder = new MessageDecoder(options.env.crc32);
@@ -182,7 +182,7 @@ export class TransportCore {
     fields: { readonly peer: string | undefined; readonly error: string },
     text: string,
   ): void {
-    if (this.#logRateLimit.due(`${fields.peer} ${kind}`)) this.env.logger.warn(fields, text);
+    if (this.#mayLog(`${fields.peer} ${kind}`)) this.env.logger.warn(fields, text);
   }
 
   track(item: Closable): void {

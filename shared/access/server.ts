@@ -27,7 +27,7 @@ import {
   type ServerOptions,
 } from "@grpc/grpc-js";
 import { type Env, silentLogger, type TimerHandle } from "../env/env.js";
-import { LogRateLimit } from "../env/log-rate-limit.js";
+import { oncePerMinute } from "../env/line-budget.js";
 import { OpError } from "../errors.js";
 import {
   type Caller,
@@ -109,7 +109,7 @@ export class Guard {
   readonly #unfollow: (() => void)[];
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
-  readonly #refusals: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   /** The connections of gRPC, and those of HTTP. */
   readonly #sessions: Connections<Http2Session>;
   readonly #sockets: Connections<Socket>;
@@ -123,7 +123,7 @@ export class Guard {
     this.#certificates = openCertificates(mutualTls, "host", { ...env, logger: silentLogger });
     this.#tokens = tokenFile === undefined ? undefined : openTokens(tokenFile, env);
     this.#env = env;
-    this.#refusals = new LogRateLimit(env.now);
+    this.#mayLog = oncePerMinute(env.now);
     this.#sessions = new Connections(env);
     this.#sockets = new Connections(env);
     this.#material = this.#certificates.current;
@@ -216,7 +216,7 @@ export class Guard {
         const peer = call.getPeer();
         // Without the port, which differs for each connection.
         const kind = `${peer.replace(/:\d+$/, "")} ${error.message}`;
-        if (this.#refusals.due(kind)) this.#env.logger.info({ peer, error: error.message }, "a call was refused");
+        if (this.#mayLog(kind)) this.#env.logger.info({ peer, error: error.message }, "a call was refused");
         call.sendStatus(statusOf(error));
       };
       const mayCall = (caller: Caller | undefined): caller is Caller =>

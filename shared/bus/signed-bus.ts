@@ -14,7 +14,7 @@
 import { createHash } from "node:crypto";
 import { ByteWriter } from "../codec/bytes.js";
 import { type Env, silentLogger } from "../env/env.js";
-import { LogRateLimit } from "../env/log-rate-limit.js";
+import { oncePerMinute } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
 import { MessageKeys, type MutualTls, openCertificates } from "../tls/index.js";
 import { type ControlSignature, splitSignature, withSignature } from "../wire/signature-codec.js";
@@ -80,7 +80,7 @@ class SignedBus implements Bus {
   readonly #options: SignedBusOptions;
   readonly #keys: MessageKeys;
   readonly #sender: Uint8Array;
-  readonly #refusals: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   readonly #subscriptions = new Set<BusSubscription>();
   #number = 0;
 
@@ -92,7 +92,7 @@ class SignedBus implements Bus {
     const certificates = openCertificates(mutualTls, "host", { ...env, logger: silentLogger });
     this.#keys = new MessageKeys(certificates, env);
     this.#sender = Buffer.from(env.random.hex(8), "hex");
-    this.#refusals = new LogRateLimit(env.now);
+    this.#mayLog = oncePerMinute(env.now);
   }
 
   status(): BusStatus {
@@ -164,7 +164,7 @@ class SignedBus implements Bus {
     const { env, onRefused } = this.#options;
     const { subject } = message;
     const sender = onRefused?.(message) ?? "";
-    if (!this.#refusals.due(`${subject} ${sender} ${why}`)) return;
+    if (!this.#mayLog(`${subject} ${sender} ${why}`)) return;
     env.logger.warn({ subject, ...(sender === "" ? {} : { sender }), why }, `a control message is refused: ${REMEDY}`);
   }
 

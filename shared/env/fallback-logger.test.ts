@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowCalls } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
-import { LINES_PER_PERIOD, LineBudget } from "./line-budget.js";
+import { LINES_PER_PERIOD, LineBudget, oncePerMinute } from "./line-budget.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
@@ -41,6 +41,16 @@ test("lines are also limited if each has a different kind", () => {
   const budget = new LineBudget(1_000);
   const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
   assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);
+});
+
+test("a repeated event is logged once per minute and kind", () => {
+  let nowMs = 0;
+  const mayLog = oncePerMinute(() => nowMs);
+  assert.deepEqual(["a", "a", "b"].map(mayLog), [true, false, true]);
+  nowMs = 59_999;
+  assert.equal(mayLog("a"), false);
+  nowMs = 60_000;
+  assert.deepEqual(["a", "a"].map(mayLog), [true, false]);
 });
 
 test("a slow call is printed only if it ran for a second, and without its key", () => {

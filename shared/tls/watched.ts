@@ -8,7 +8,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import type { Env, TimerHandle } from "../env/env.js";
-import { LogRateLimit } from "../env/log-rate-limit.js";
+import { oncePerMinute } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
 
@@ -49,7 +49,7 @@ export class Watched<Name extends string, T> {
   readonly #options: WatchOptions<Name, T>;
   readonly #names: readonly Name[];
   readonly #followers = new Set<(current: T) => void>();
-  readonly #refusals: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   /** The contents from which the current value was created. */
   #contents: Contents<Name>;
   #current: T;
@@ -59,7 +59,7 @@ export class Watched<Name extends string, T> {
   /** Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. */
   constructor(options: WatchOptions<Name, T>) {
     this.#options = options;
-    this.#refusals = new LogRateLimit(options.env.now);
+    this.#mayLog = oncePerMinute(options.env.now);
     this.#names = Object.keys(options.paths) as Name[];
     const entries = this.#names.map((name) => [name, readNow(name, options.paths[name])]);
     this.#contents = Object.fromEntries(entries) as Contents<Name>;
@@ -107,7 +107,7 @@ export class Watched<Name extends string, T> {
     } catch (error) {
       const text = errorText(error);
       this.#setRefusal(text);
-      if (this.#refusals.due(text)) {
+      if (this.#mayLog(text)) {
         env.logger.warn({ files, error: text }, "files changed and cannot be used; keeping their previous contents");
       }
       return;

@@ -91,14 +91,14 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...PURE,
       ...PORTS,
-      "shared/env/log-rate-limit.ts",
+      "shared/env/line-budget.ts",
       "shared/tls/",
       "shared/wire/signature-codec.ts",
       "shared/bus/",
     ],
     packages: NODE,
   },
-  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limit.ts"], packages: NODE },
+  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/line-budget.ts"], packages: NODE },
   {
     folder: "shared/access/",
     may: [

@@ -6,7 +6,7 @@
  * stall cannot keep others out. A connection with a call or watch in progress is closed only for the bytes it holds.
  */
 import type { Env } from "../../../shared/env/env.js";
-import { LogRateLimit } from "../../../shared/env/log-rate-limit.js";
+import { oncePerMinute } from "../../../shared/env/line-budget.js";
 
 export interface WaitingLimits {
   readonly connections: number;
@@ -22,7 +22,7 @@ interface Connection {
 export class WaitingConnections {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #limits: WaitingLimits;
-  readonly #warnings: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
   /** Calls in progress by open connection. There may be several, because a client need not wait for answers. */
   readonly #calls = new Map<Connection, number>();
   /** Both in the order in which they began to wait. */
@@ -33,7 +33,7 @@ export class WaitingConnections {
   constructor(env: Pick<Env, "now" | "logger">, limits: WaitingLimits) {
     this.#env = env;
     this.#limits = limits;
-    this.#warnings = new LogRateLimit(env.now);
+    this.#mayLog = oncePerMinute(env.now);
   }
 
   add(connection: Connection): void {
@@ -81,7 +81,7 @@ export class WaitingConnections {
   }
 
   #close(connection: Connection, limit: keyof WaitingLimits): void {
-    if (this.#warnings.due(limit)) {
+    if (this.#mayLog(limit)) {
       const fields = { [limit]: this.#limits[limit] };
       this.#env.logger.warn(fields, "idle or stalled HTTP clients have reached a limit; the oldest are disconnected");
     }

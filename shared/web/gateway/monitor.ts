@@ -1,6 +1,6 @@
 /** The counters and warnings of one `attach`. Warnings are rate-limited, so that no page can flood the log. */
 import type { Env, Logger } from "../../env/env.js";
-import { LogRateLimit } from "../../env/log-rate-limit.js";
+import { oncePerMinute } from "../../env/line-budget.js";
 
 /** The counts of one `attach`. The first three are present values, and all others only rise. */
 export interface PageStats {
@@ -34,15 +34,15 @@ export class Monitor {
     cutOff: { messageBytes: 0, messagesPerSecond: 0, openCalls: 0, unreadBytes: 0, malformed: 0, silent: 0, login: 0 },
   };
   readonly #logger: Pick<Logger, "warn">;
-  readonly #rate: LogRateLimit;
+  readonly #mayLog: (kind: string) => boolean;
 
   constructor(logger: Pick<Logger, "warn">, { now }: Pick<Env, "now">) {
     this.#logger = logger;
-    this.#rate = new LogRateLimit(now);
+    this.#mayLog = oncePerMinute(now);
   }
 
   /** Each message is logged once a minute, so it must hold no text of a page. That belongs in `fields`. */
   warn(message: string, fields: object): void {
-    if (this.#rate.due(message)) this.#logger.warn(fields, message);
+    if (this.#mayLog(message)) this.#logger.warn(fields, message);
   }
 }
