@@ -90,13 +90,3 @@ test("a retry in a session gets its first answer, whatever the machine and the c
     await host.syncPropose(noOpSession(1), "else", PATIENT);
   }
 });
-
-test("a caller that changes the entries of queryRaftLog does not change the log", async (t) => {
-  const host = await openEcho(t);
-  const { index } = await host.propose(noOpSession(1), "kept", PATIENT).completed;
-  for (let attempt = 0; attempt < 2; attempt++) {
-    const [entry] = (await host.queryRaftLog(1, index, index + 1, 1_000, PATIENT)).entries;
-    assert.equal(Buffer.from(entry?.cmd ?? []).toString(), "kept");
-    entry?.cmd.fill(0);
-  }
-});

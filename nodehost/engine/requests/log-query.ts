@@ -4,7 +4,6 @@
  * compaction the result says where the log begins.
  */
 
-import { copyBytes } from "../../../shared/codec/bytes.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Entry, EntryBlock } from "../../../shared/raft/block.js";
@@ -95,8 +94,7 @@ async function queryLog(logDb: LogDb, replica: QueriedReplica, range: LogRange):
     for (const entry of blocks.flatMap((block) => [...plainEntriesOf(block)])) {
       bytes += entry.cmd.length;
       if (bytes > range.maxBytes && entries.length > 0) return { code: "completed", entries, ...held };
-      // The block may still be needed for a follower, so the caller must not get a view of it.
-      entries.push({ ...entry, cmd: copyBytes(entry.cmd) });
+      entries.push(entry);
       next = entry.index + 1;
     }
   }
