@@ -3,6 +3,7 @@
  * functions. An array is accepted if every element is a byte. Other values are refused, because converting them to a
  * typed array would silently produce empty, zero or truncated bytes.
  */
+import { copyBytes } from "../codec/bytes.js";
 import { OpError } from "../errors.js";
 
 /** Bytes, or a string that is encoded as UTF-8. */
@@ -34,7 +35,7 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
 
 /** Like `inputBytes`, for bytes that are needed after the call has returned, when the caller may reuse its buffer. */
 export function copiedInput(value: BytesInput, name: string): Uint8Array {
-  return value instanceof Uint8Array ? new Uint8Array(value) : inputBytes(value, name);
+  return value instanceof Uint8Array ? copyBytes(value) : inputBytes(value, name);
 }
 
 function shortAscii(text: string): Uint8Array | undefined {
