@@ -242,8 +242,10 @@ async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
     });
+    // The shards of a custom state machine are not pinned, so each is exported at its own moment.
+    if (cut.pins.size === 0) return entries;
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
-    else if (cut.pins.size > 0 && attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);
+    else if (attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);
     return entries;
   }
   const entries = await exportShards(run, shardIds);

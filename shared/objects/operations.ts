@@ -755,7 +755,7 @@ export const OPERATIONS = {
   /** Resolves to true if the hold lasted without interruption until this release. */
   release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
   /** Ends the pause of a restored keyspace. */
-  resume: operation<undefined, undefined>({ role: "admin", level: 3, parse: () => undefined }),
+  resume: operation<undefined, undefined>({ role: "admin", level: 3, checksApp: true, parse: () => undefined }),
 
   /** The three steps of a split (split.ts). Repeat `freeze` until it returns the sealed index. */
   freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
