@@ -5,7 +5,7 @@
 
 import { Access } from "../../shared/access/index.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { SlotMap } from "../../shared/client/objects/slot-map.js";
+import { SlotMap } from "../../shared/client/shards/slot-map.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";

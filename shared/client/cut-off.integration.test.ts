@@ -20,7 +20,7 @@ import { Connection } from "./hosts/connection.js";
 import { HostLink } from "./hosts/host-link.js";
 import { HostClient, ShardClient } from "./index.js";
 import { KeyspaceClient } from "./objects/connect.js";
-import { SlotMap } from "./objects/slot-map.js";
+import { SlotMap } from "./shards/slot-map.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const ca = new TestCa();

@@ -30,6 +30,8 @@ export type { BackupCalls, BackupProgress, ListedBackup } from "./masters/master
 export { MasterClient } from "./masters/master-client.js";
 export type { DetailedMasterCalls, Planned } from "./masters/master-detailed.js";
 export type * from "./masters/master-types.js";
-export { type Route, ShardClient, type ShardReadOptions } from "./shards/shard-client.js";
+export type { ShardReadOptions } from "./shards/read-options.js";
+export { type Route, ShardClient } from "./shards/shard-client.js";
+export type { ShardKeyspace } from "./shards/shard-keyspace.js";
 export { type ShardFilter, ShardRegistry, type WatchedChange } from "./shards/shard-registry.js";
 export { ShardSession } from "./shards/shard-session.js";

@@ -49,6 +49,7 @@ export function commit(): string {
 
 /** Rows that are programs of their own and print their own lines. They only run if `--rows` names them. */
 export const SEPARATE: ReadonlyMap<string, string> = new Map([
+  ["keyspace", "keyspace.js"],
   ["objects", "objects.js"],
   ["objects-data", "objects-data.js"],
   ["objects-effects", "objects-effects.js"],

@@ -12,7 +12,7 @@ import { type Admission, Guard, type HttpServer, listen } from "../../../shared/
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
 import { Route } from "../../../shared/client/objects/route.js";
-import type { SlotMap } from "../../../shared/client/objects/slot-map.js";
+import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";

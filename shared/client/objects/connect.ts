@@ -32,6 +32,7 @@ import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { ShardClient } from "../shards/shard-client.js";
 import { ShardRegistry } from "../shards/shard-registry.js";
+import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower, readingAhead } from "./data-calls.js";
@@ -43,7 +44,6 @@ import type { FeedClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
 import { PageWindow } from "./page-window.js";
 import { Route, routeAs, routeFor } from "./route.js";
-import { SlotMap } from "./slot-map.js";
 import { askEach, pagesReadAhead, type Successors } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;

@@ -13,9 +13,9 @@ import type { ObjectCall } from "../../objects/port.js";
 import { encodeValue } from "../../objects/value.js";
 import { RegistryTable } from "../../registry/index.js";
 import type { ShardRegistry } from "../index.js";
+import { SlotMap } from "../shards/slot-map.js";
 import { finders } from "./data-calls.js";
 import { writePage } from "./import-route.js";
-import { SlotMap } from "./slot-map.js";
 import { pagesOfEach } from "./successors.js";
 
 const KEYS = Array.from({ length: 600 }, (_, i) => `key ${i}`).sort();

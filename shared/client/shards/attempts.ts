@@ -384,7 +384,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   #endIfOver(leftMs: number): boolean {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
     if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
-    else if (this.#hosts.isClosed()) this.#reject(new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED));
+    else if (this.#hosts.isClosed()) this.#reject(closedError());
     else if (leftMs <= 0) {
       this.#reject(
         this.#last ?? new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
@@ -405,6 +405,10 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 }
 
 const REJECTED = { outcome: "rejected" } as const;
+
+export function closedError(): OpError {
+  return new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED);
+}
 
 /** Ends the calls and watches that are open when the client moves to another deployment. */
 export function movedError(): OpError {

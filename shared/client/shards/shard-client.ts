@@ -3,7 +3,7 @@
  * leader, reads to any replica.
  *
  * Invariant: a write is retried only if it was certainly not proposed (`rejected` and another host may accept it).
- * After an unknown outcome the caller decides. Within a session (`withSession`) writes are retried after unknown
+ * After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried after unknown
  * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
  */
 
@@ -11,11 +11,12 @@ import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import type { OpError } from "../../errors.js";
+import { OpError } from "../../errors.js";
 import { type BytesInput, copiedInput, inputBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
+import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_KEY } from "../../wire/index.js";
 import { Connection } from "../hosts/connection.js";
@@ -25,13 +26,15 @@ import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
-import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
+import { type Attempt, Attempts, closedError, type Hosts, movedError } from "./attempts.js";
 import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
+import type { ShardReadOptions } from "./read-options.js";
 import { Retries } from "./retries.js";
+import { Keyspaces, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
-import { ShardSession } from "./shard-session.js";
+import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
 
 /**
@@ -40,22 +43,7 @@ import { type OpenWatch, watchShard } from "./shard-watch.js";
  */
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
-/** Options of a read. */
-export interface ShardReadOptions extends ClientCallOptions {
-  /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
-  readonly stale?: boolean;
-  /**
-   * Allows an answer that is stale by at most this many milliseconds. A replica then needs a quorum only once in this
-   * time. Default 0.
-   */
-  readonly maxAgeMs?: number;
-  /**
-   * Which replica to ask first. `nearest` uses measured round trip times. Default: `nearest` for reads with `stale` or
-   * `maxAgeMs`. For other reads, `random` with a registry, which spreads the load, and `leader` with a `Route`.
-   */
-  readonly from?: ReadFrom;
-}
-
+const CLOSE_SESSIONS_MS = 2_000;
 const WATCH_OPTIONS = { ...CALL_OPTIONS, from: true } as const;
 const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
 
@@ -97,6 +85,7 @@ export class ShardClient {
   readonly #known = new Map<ShardId, readonly HostClient[]>();
   #knownAt = -1;
   #isClosed = false;
+  #keyspaces: Keyspaces | undefined;
   /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
   locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
   /** True for a shard that was split. Set together with `locate`. @internal */
@@ -228,29 +217,22 @@ export class ShardClient {
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
   withSession(shardId: ShardId, options?: ClientCallOptions): Promise<ShardSession> {
-    return ShardSession.open(
-      {
-        open: (limit, again) =>
-          this.#try(shardId, limit, {
-            call: (host, ms, { parent }) => host.openSession(shardId, callOf(ms, limit, parent)),
-            again,
-          }),
-        propose: ({ session, command }, limit, again) =>
-          this.#try(shardId, limit, {
-            call: (host, ms, { parent }) =>
-              host.sendProposal(shardId, command, { session, ...callOf(ms, limit, parent) }),
-            onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-            limitMs: SILENCE_MS,
-            again,
-          }),
-        close: (session, limit, again) =>
-          this.#try(shardId, limit, {
-            call: (host, ms, { parent }) => host.closeSession(session, callOf(ms, limit, parent)),
-            again,
-          }),
-      },
-      options,
-    );
+    return ShardSession.open(this.#sessionCalls(shardId), options);
+  }
+
+  /**
+   * Returns a keyspace of a custom state machine, whose calls find their shard by a key. The client needs a registry.
+   * Waits up to `timeoutMs` for a keyspace that was just created, and then rejects with DL_ERR_KEYSPACE_NOT_FOUND.
+   */
+  async keyspace(name: string, options?: ClientCallOptions): Promise<ShardKeyspace> {
+    const registry = this.#route;
+    if (this.#isClosed) throw closedError();
+    if (!isRegistry(registry)) {
+      throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a keyspace");
+    }
+    const sessionCalls = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
+    this.#keyspaces ??= new Keyspaces({ client: this, registry, env: this.#hosts.env, sessionCalls });
+    return await this.#keyspaces.open(name, options);
   }
 
   /** Returns the client of one host, and creates it at first use. */
@@ -283,16 +265,55 @@ export class ShardClient {
     }
   }
 
-  /** Closes the connections to all hosts. */
+  /**
+   * Closes the connections to all hosts. The sessions of keyspaces are closed in the background, which keeps the process
+   * alive for up to 2 s.
+   */
   close(): void {
     this.#isClosed = true;
     this.#unfollow?.();
+    this.#keyspaces?.close();
+    const sessions = this.#keyspaces?.closePools(closedError()) ?? [];
     this.#disconnect();
+    if (sessions.length > 0) void this.#closeSessions(sessions);
   }
 
   /** Makes hosts of other deployments refuse the calls. A registry does that by itself. @internal */
   expectDeployment(deploymentId: number): void {
     this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+  }
+
+  #sessionCalls(shardId: ShardId): SessionCalls {
+    return {
+      open: (limit, again) =>
+        this.#try(shardId, limit, {
+          call: (host, ms, { parent }) => host.openSession(shardId, callOf(ms, limit, parent)),
+          again,
+        }),
+      propose: ({ session, command }, limit, again) =>
+        this.#try(shardId, limit, {
+          call: (host, ms, { parent }) =>
+            host.sendProposal(shardId, command, { session, ...callOf(ms, limit, parent) }),
+          onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+          limitMs: SILENCE_MS,
+          again,
+        }),
+      close: (session, limit, again) =>
+        this.#try(shardId, limit, {
+          call: (host, ms, { parent }) => host.closeSession(session, callOf(ms, limit, parent)),
+          again,
+        }),
+    };
+  }
+
+  /** Uses a client of its own, because `close` must end this client's connections and calls immediately. */
+  async #closeSessions(sessions: readonly SessionState[]): Promise<void> {
+    const closer = new ShardClient(this.#route, this.#access);
+    const close = (session: SessionState): Promise<void> =>
+      closer.#sessionCalls(session.shardId).close(session, { timeoutMs: CLOSE_SESSIONS_MS }, mayRetryInSession);
+    // A session that cannot be closed stays on its shard until it is evicted.
+    await Promise.allSettled(sessions.map(close));
+    closer.close();
   }
 
   #createHosts(env: ClientEnv): Hosts {
@@ -333,6 +354,8 @@ export class ShardClient {
       return;
     }
     this.#epoch += 1;
+    // In the new deployment, the same shard ids may belong to other keyspaces.
+    this.#keyspaces?.closePools(movedError());
     this.#order = new HostOrder(this.#hosts.env);
     this.#disconnect();
   }

@@ -46,7 +46,7 @@ export class ShardSession {
   }
 
   static async open(calls: SessionCalls, options: Limit): Promise<ShardSession> {
-    return new ShardSession(calls, await calls.open(options, mayTryAgain));
+    return new ShardSession(calls, await calls.open(options, mayRetryInSession));
   }
 
   /**
@@ -82,7 +82,7 @@ export class ShardSession {
       const session = this.#session ?? this.#pending?.session;
       if (session === undefined) return;
       try {
-        await this.#calls.close(session, options, mayTryAgain);
+        await this.#calls.close(session, options, mayRetryInSession);
       } catch (error) {
         if (!isOpError(error) || error.code !== "DL_ERR_SESSION_NOT_FOUND") throw error;
       }
@@ -99,61 +99,71 @@ export class ShardSession {
   }
 
   async #fresh(command: Uint8Array, options: Limit): Promise<ProposeAnswer> {
-    if (this.#pending !== undefined) this.#session = next(this.#pending.session);
+    if (this.#pending !== undefined) this.#session = nextSeries(this.#pending.session);
     this.#pending = undefined;
     const known = this.#session;
-    const session = known ?? (await this.#calls.open(options, mayTryAgain));
+    const session = known ?? (await this.#calls.open(options, mayRetryInSession));
     this.#session = session;
     try {
       return await this.#attempt({ session, command }, options, false);
     } catch (error) {
       // The session was evicted while it was idle. Nothing in this series was ever applied, so a new session is safe.
-      const idle = known !== undefined && isOpError(error) && error.outcome === "rejected" && isLoss(error);
+      const idle = known !== undefined && isOpError(error) && error.outcome === "rejected" && isSessionGone(error);
       if (!idle) throw error;
       return await this.#fresh(command, options);
     }
   }
 
-  /** `uncertain`: an earlier attempt may have been applied. */
-  async #attempt(proposal: SessionProposal, options: Limit, uncertain: boolean): Promise<ProposeAnswer> {
-    const state = { uncertain };
-    const again = (error: OpError): boolean => {
-      if (error.outcome === "unknown") state.uncertain = true;
-      return mayTryAgain(error);
-    };
+  /** `isUncertain`: an earlier attempt may have been applied. */
+  async #attempt(proposal: SessionProposal, options: Limit, isUncertain: boolean): Promise<ProposeAnswer> {
     try {
-      const answer = await this.#calls.propose(proposal, options, again);
+      const answer = await proposeInSeries(this.#calls, proposal, options, isUncertain);
       this.#pending = undefined;
-      this.#session = next(proposal.session);
+      this.#session = nextSeries(proposal.session);
       return answer;
     } catch (error) {
-      throw this.#failed(proposal, error, state.uncertain || !isOpError(error));
+      const outcome = isOpError(error) ? error.outcome : "unknown";
+      this.#pending = outcome === "unknown" && !isSessionGone(error) ? proposal : undefined;
+      if (isSessionGone(error)) this.#session = undefined;
+      else if (outcome === "applied") this.#session = nextSeries(proposal.session);
+      throw error;
     }
   }
+}
 
-  #failed(proposal: SessionProposal, error: unknown, uncertain: boolean): unknown {
-    const lost = isOpError(error) && isLoss(error);
-    const applied = isOpError(error) && error.outcome === "applied";
-    this.#pending = uncertain && !lost && !applied ? proposal : undefined;
-    if (lost) this.#session = undefined;
-    else if (applied) this.#session = next(proposal.session);
-    if (!uncertain || !isOpError(error) || error.outcome !== "rejected") return error;
-    if (error.code === "DL_ERR_ABORTED") return new OpError("DL_ERR_CANCELED");
+/**
+ * Retries a proposal in its series. The outcome of the error covers all attempts, so it is `rejected` only if none of
+ * them can have been applied. `wasUncertain`: an attempt of an earlier call may have been applied.
+ */
+export function proposeInSeries(
+  calls: SessionCalls,
+  proposal: SessionProposal,
+  options: Limit,
+  wasUncertain: boolean,
+): Promise<ProposeAnswer> {
+  let isUncertain = wasUncertain;
+  const again = (error: OpError): boolean => {
+    if (error.outcome === "unknown") isUncertain = true;
+    return mayRetryInSession(error);
+  };
+  return calls.propose(proposal, options, again).catch((error: unknown) => {
+    if (!isUncertain || !isOpError(error) || error.outcome !== "rejected") throw error;
+    if (error.code === "DL_ERR_ABORTED") throw new OpError("DL_ERR_CANCELED");
     const what = `an earlier attempt may have been applied; the last attempt failed: ${error.message}`;
-    return new OpError(error.code, what, { outcome: "unknown", cause: error });
-  }
+    throw new OpError(error.code, what, { outcome: "unknown", cause: error });
+  });
 }
 
 /** True if the shard no longer knows what was applied in this session. */
-function isLoss(error: OpError): boolean {
-  return error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE";
+export function isSessionGone(error: unknown): boolean {
+  return isOpError(error) && (error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE");
 }
 
 /** Within a session a retry after an unknown outcome is safe, because a series cannot apply twice. */
-function mayTryAgain(error: OpError): boolean {
+export function mayRetryInSession(error: OpError): boolean {
   return error.outcome === "unknown" || error.retryable || canRetryOnAnotherHost(error);
 }
 
-function next(session: SessionState): SessionState {
-  return { ...session, seriesId: session.seriesId + 1, respondedTo: session.seriesId };
+export function nextSeries({ shardId, clientId, seriesId }: SessionState): SessionState {
+  return { shardId, clientId, seriesId: seriesId + 1, respondedTo: seriesId };
 }

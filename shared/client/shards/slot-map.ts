@@ -6,11 +6,10 @@
  */
 import { defined } from "../../assert.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
-import { OpError } from "../../errors.js";
+import { hasReason, OpError } from "../../errors.js";
 import type { RegistryShard, ShardSlots } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
-import type { ShardRegistry } from "../index.js";
-import { type Successors, wasSplit } from "./successors.js";
+import type { ShardRegistry, WatchedChange } from "./shard-registry.js";
 
 /** Shards by slot; 0 = unknown. */
 type Slots = Float64Array;
@@ -20,7 +19,10 @@ type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "foll
 export class SlotMap {
   /** Called when shards have got the name of the wanted keyspace, as those of a promoted copy do. */
   onPromotion: (() => void) | undefined;
-  readonly #registry: Registry;
+  /** Called after each batch of changes of the registry. */
+  onChange: (() => void) | undefined;
+  readonly #changes: AsyncIterator<WatchedChange>;
+  readonly #unfollow: (() => void) | undefined;
   #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
   readonly #byShard = new Map<ShardId, Slots>();
@@ -34,15 +36,15 @@ export class SlotMap {
   #creating: readonly string[] = [];
   #isCurrent = false;
   #isComplete = false;
-  #onChange: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
   #isClosed = false;
   #version = 0;
 
   /** `wanted`: name of the keyspace; undefined = the only one of the deployment, or the last that was. */
   constructor(registry: Registry, wanted: string | undefined) {
-    this.#registry = registry;
+    this.#changes = registry.watch()[Symbol.asyncIterator]();
     this.#wanted = wanted;
-    registry.followDeployment?.((_, isMove) => {
+    this.#unfollow = registry.followDeployment?.((_, isMove) => {
       if (isMove) this.#clear();
     });
     void this.#follow();
@@ -83,9 +85,9 @@ export class SlotMap {
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
   /** Each answer waits up to `timeoutMs` for the registry to learn of the split. */
-  successorsWithin(timeoutMs: number): Successors {
+  successorsWithin(timeoutMs: number): (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]> {
     return async (shardId, error) => {
-      if (!wasSplit(error)) throw error;
+      if (!hasReason(error, "wasSplit")) throw error;
       const signal = AbortSignal.timeout(timeoutMs);
       for (;;) {
         const shardIds = this.#listed(this.#byShard.get(shardId), this.#ranges.get(shardId));
@@ -188,6 +190,9 @@ export class SlotMap {
 
   close(): void {
     this.#isClosed = true;
+    // The registry may outlive this map.
+    this.#unfollow?.();
+    void this.#changes.return?.();
     this.#wake();
   }
 
@@ -196,7 +201,7 @@ export class SlotMap {
   }
 
   async #follow(): Promise<void> {
-    for await (const change of this.#registry.watch()) {
+    for await (const change of { [Symbol.asyncIterator]: () => this.#changes }) {
       const { shards, removedShardIds, isCurrent, isComplete } = change;
       for (const shardId of removedShardIds) this.#owners.delete(shardId);
       const isPromotion = shards.some(({ shardId, slots }) => {
@@ -216,6 +221,7 @@ export class SlotMap {
       this.#wanted ??= change.defaultKeyspace;
       if (this.#wanted === undefined && this.#ordinary().length === 1) [this.#wanted] = this.#ordinary();
       this.#wake();
+      this.onChange?.();
     }
     this.close();
   }
@@ -279,13 +285,13 @@ export class SlotMap {
       if (this.#isClosed) wake();
       else if (signal.aborted) stop();
       else {
-        this.#onChange.push(wake);
+        this.#waiters.push(wake);
         signal.addEventListener("abort", stop, { once: true });
       }
     });
   }
 
   #wake(): void {
-    for (const wake of this.#onChange.splice(0)) wake();
+    for (const wake of this.#waiters.splice(0)) wake();
   }
 }

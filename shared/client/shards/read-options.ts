@@ -1,0 +1,19 @@
+/** The options of reads and watches, which ShardClient and its keyspaces share. */
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import type { ReadFrom } from "../hosts/host-order.js";
+
+/** Options of a read. */
+export interface ShardReadOptions extends ClientCallOptions {
+  /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
+  readonly stale?: boolean;
+  /**
+   * Allows an answer that is stale by at most this many milliseconds. A replica then needs a quorum only once in this
+   * time. Default 0.
+   */
+  readonly maxAgeMs?: number;
+  /**
+   * Which replica to ask first. `nearest` uses measured round trip times. Default: `nearest` for reads with `stale` or
+   * `maxAgeMs`. For other reads, `random` with a registry, which spreads the load, and `leader` with a `Route`.
+   */
+  readonly from?: ReadFrom;
+}
