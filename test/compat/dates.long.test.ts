@@ -1,4 +1,6 @@
-/** A Date passes every way into and out of a deployment. Release 0.3 gets an error for it, and never a wrong value. */
+/**
+ * A Date survives every route into and out of a deployment. Release 0.3 gets an error for it, and never a wrong value.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";

@@ -1,6 +1,6 @@
 /**
- * Checks shared/codec/older-peers.ts against the released builds: the code of 0.3 that reads messages treats present hosts
- * like its own. The errors of present hosts and of the release before have the same fields.
+ * Checks shared/codec/older-peers.ts against the released builds: the code of 0.3 that reads messages treats current
+ * hosts like its own. The errors of current hosts and of the previous release have the same fields.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

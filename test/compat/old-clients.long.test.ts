@@ -1,6 +1,6 @@
 /**
- * Checks, for each release that has `open`, that the present build opens its directory and serves its clients: that of
- * Node, that of pages, and a web server with its `attach`.
+ * Checks, for each release that has `open`, that the current build opens its directory and serves its clients: the Node
+ * client, the browser client, and a web server with its `attach`.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Exports, imports and cursors between earlier releases and the present source, in both directions. */
+/** Exports, imports and cursors between earlier releases and the current source, in both directions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as server from "../../deploy/server/index.js";

@@ -1,6 +1,6 @@
 /**
- * Checks that a keyspace that a release has split goes on in the present build, with its Dates and with the versions of
- * its indexes, rows and waiting work, and that its export and backup give it back.
+ * Checks that a keyspace that a release has split keeps working in the current build, with its Dates and with the
+ * versions of its indexes, rows and waiting work, and that its export and backup restore it.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** The present build continues the change logs, cursors, revisions and archives that a release wrote. */
+/** The current build continues the change logs, cursors, revisions and archives that a release wrote. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** The present build finishes an import that a release began, and the work that its corrections kept. */
+/** The current build finishes an import that a release began, and the work that its corrections kept. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";

@@ -1,6 +1,6 @@
 /**
- * Checks that the objects that a release stored go on in the present build: states, alarms, messages, stored answers,
- * the backup and the export. The clock of the hosts continues at the end of the recording.
+ * Checks that the objects that a release stored keep working in the current build: states, alarms, messages, stored
+ * answers, the backup and the export. The clock of the hosts continues at the end of the recording.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

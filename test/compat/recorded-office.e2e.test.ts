@@ -1,6 +1,7 @@
 /**
- * Checks that the rows, indexes, timers, effects and replies that a release stored go on in the present build, in memory
- * and on disk, and that its exports and backups give them back. The clock continues at the end of the recording.
+ * Checks that the rows, indexes, timers, effects and replies that a release stored keep working in the current build,
+ * in memory and on disk, and that its exports and backups restore them. The clock continues at the end of the
+ * recording.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

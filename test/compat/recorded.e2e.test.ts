@@ -1,5 +1,5 @@
 /**
- * Checks that everything a release stored can be opened by the present build with unchanged values. Covers each release
+ * Checks that everything a release stored can be opened by the current build with unchanged values. Covers each release
  * with a recording in a folder beside this file.
  */
 import assert from "node:assert/strict";

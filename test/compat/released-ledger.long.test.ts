@@ -1,4 +1,7 @@
-/** A keyspace that release 0.3 has filled with indexes, rows and waiting work takes a release and a rollback. */
+/**
+ * A keyspace that release 0.3 has filled with indexes, rows and waiting work survives an application release and a
+ * rollback.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type OpenDeployment, open } from "../../deploy/server/index.js";

@@ -1,4 +1,7 @@
-/** Checks that the backup of a release gives a copy in the present build, and that its client is not disturbed. */
+/**
+ * Checks that the backup of a release can be restored as a second keyspace in the current build, and that its client is
+ * not disturbed.
+ */
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /**
- * Servers from before the upgrade window meet the present build. They are refused with the ways out, and come to
- * no harm: their deployment goes on, the way back stays open, and stopping all processes is an upgrade.
+ * Servers from before the upgrade window meet the current build. They are refused with instructions for upgrading, and
+ * are not harmed: their deployment keeps working, a rollback stays possible, and an upgrade with all processes stopped
+ * succeeds.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";

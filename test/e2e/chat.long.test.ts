@@ -1,5 +1,5 @@
 /**
- * The chat example in two pages of Chromium, behind an nginx that ends TLS and is configured as the manual says, on
+ * The chat example in two Chromium tabs, behind an nginx that terminates TLS and is configured as the manual says, on
  * real processes. The leading host and the web server are killed while both users type.
  */
 import assert from "node:assert/strict";

@@ -1,4 +1,7 @@
-/** Real processes under writes: hosts that keep crashing or freezing lose their replicas, and orderly restarts move none. */
+/**
+ * Real processes under writes: hosts that keep crashing or freezing lose their replicas, and graceful restarts move
+ * none.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";

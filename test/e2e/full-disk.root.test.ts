@@ -1,4 +1,4 @@
-/** A process with default settings and a small heap gets out of a full disk from inside. Needs root. */
+/** A process with default settings and a small heap recovers from a full disk by deleting its own data. Needs root. */
 import assert from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Real processes with small heaps: neither clients nor repairs end one. */
+/** Real processes with small heaps: neither clients nor repairs crash one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { loseHostOfFullDeployment, openHeaps, STEP_ROWS } from "./kit-heaps.js";

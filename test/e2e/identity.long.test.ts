@@ -1,7 +1,7 @@
 /**
  * Data directories of real hosts that are copied, replaced by an older copy, or wiped. A host with such a directory is
- * refused, and the masters show it. Lost replicas are replaced under new ids at once, long before the host would count
- * as dead, and no acknowledged write is lost.
+ * refused, and the masters show it. Lost replicas are replaced under new ids immediately, long before the host would
+ * count as dead, and no acknowledged write is lost.
  */
 import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";

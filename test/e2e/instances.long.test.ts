@@ -1,6 +1,7 @@
 /**
- * `drumline nodehost --instances`: one command runs several hosts on one machine, restarts one that ends, and stops all
- * with one signal. Instances can be added to a data directory of the released build, which can then run all of them.
+ * `drumline nodehost --instances`: one command runs several hosts on one machine, restarts one that exits, and stops
+ * all with one signal. Instances can be added to a data directory of the released build, which can then run all of
+ * them.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,6 @@
-/** Large writes of many callers end no process with a small heap, and do not hold up the small calls of another shard. */
+/**
+ * Large writes of many callers crash no process with a small heap, and do not hold up the small calls of another shard.
+ */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";

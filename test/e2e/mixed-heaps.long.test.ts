@@ -1,6 +1,6 @@
 /**
- * Hosts of 0.5 keep objects as trees, which take several times the heap of the present ones. While both run, a shard is
- * split and a host is lost, and the only spare host is one of 0.5 that has room for a part of the data.
+ * Hosts of 0.5 keep objects as trees, which take several times the heap of current hosts. While both run, a shard is
+ * split and a host is lost, and the only spare host is one of 0.5 that has capacity for only a part of the data.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";

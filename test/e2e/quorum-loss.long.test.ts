@@ -1,5 +1,5 @@
 /**
- * A shard that lost two of its three hosts for good. The masters only report this. The operator shrinks the shard to
+ * A shard that lost two of its three hosts permanently. The masters only report this. The operator shrinks the shard to
  * the survivor, or imports an export under a new replica id. The masters then accept the forced membership and bring
  * the shard back to three voters on other hosts; old members that return are stopped. Uses real processes and the
  * command line.

@@ -1,6 +1,6 @@
 /**
- * Runs the recipes for a copy off the machines, for undoing a mistake and for reports as the manual prints them, on the
- * shop example in one process. The copy from Kubernetes runs in test/faults/processes/kubernetes.root.test.ts.
+ * Runs the recipes for offsite backups, for undoing a mistake and for reports as the manual prints them, on the shop
+ * example in one process. The offsite backup from Kubernetes runs in test/faults/processes/kubernetes.root.test.ts.
  */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";

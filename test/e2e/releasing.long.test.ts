@@ -1,4 +1,4 @@
-/** Types the commands of the page on releasing into a shell, against `serve`, as they are printed. */
+/** Types the commands of the guide to releasing into a shell, against `serve`, as they are printed. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";

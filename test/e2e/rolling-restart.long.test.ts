@@ -1,6 +1,6 @@
 /**
  * Rolling restarts on real processes. The first rollout upgrades from the previous release under light load. The second
- * restarts the present build at half of its measured capacity.
+ * restarts the current build at half of its measured capacity.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";

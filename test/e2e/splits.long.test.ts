@@ -1,6 +1,7 @@
 /**
  * A bank goes from 1 shard in one process to 12 on four hosts, while clients of this version and of 0.3 call, watch and
- * follow it. A host and the leading master are killed during splits. The clients are patient, so no call may fail.
+ * follow it. A host and the leading master are killed during splits. The clients have long timeouts, so no call may
+ * fail.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

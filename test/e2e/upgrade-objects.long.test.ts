@@ -1,8 +1,8 @@
 /**
  * A rolling upgrade of objects from each release of the upgrade window. Clients of every release with objects and of
- * the present build pay from wallets to tills all the time, so that every payment is a command and a message between
- * shards. Those from 0.3 on also use rows, timers, effects and replies on disk. The feature level must wait for the last
- * process, which here is a host.
+ * the current build pay from wallets to tills all the time, so that every payment is a command and a message between
+ * shards. Those from 0.3 on also use rows, timers, effects and replies on disk. The feature level must wait for the
+ * last process, which here is a host.
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";

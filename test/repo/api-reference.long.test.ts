@@ -1,4 +1,4 @@
-/** Checks that docs/reference/api/ is what TypeDoc makes of the present comments and types. */
+/** Checks that docs/reference/api/ is what TypeDoc generates from the current comments and types. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** The runner of the tests misses no failure, and shows each at once. */
+/** The runner of the tests misses no failure, and shows each immediately. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,6 +1,7 @@
 /**
- * Disks that fail under a running host. A write error ends the process at once, and nothing else (P45). A full disk
- * refuses writes but serves reads, and accepts writes again when space is free (P44). No acknowledged write is lost.
+ * Disks that fail under a running host. A write error stops the process immediately, and has no other effect (P45). A
+ * full disk refuses writes but serves reads, and accepts writes again when space is free (P44). No acknowledged write
+ * is lost.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-/** Machines at a distance, with certificates, and default settings apart from `downAfter`. */
+/** Machines with high network latency, with certificates, and default settings apart from `downAfter`. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

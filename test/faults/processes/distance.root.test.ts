@@ -1,4 +1,4 @@
-/** Short runs at a distance. distance.manual.test.ts has long ones, with default settings. */
+/** Short runs with high network latency. distance.manual.test.ts has long ones, with default settings. */
 import { describe, test } from "node:test";
 import { DISTANCE_TEST, farThird, lossyRegions } from "./distance.js";
 

@@ -1,4 +1,7 @@
-/** The log that a leader keeps: for a new member under steady writes, and by its size. Real engine, virtual time. */
+/**
+ * Tests how much log a leader keeps for a new member under steady writes, and how the log's size triggers snapshots.
+ * Real engine, virtual time.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noOpSession } from "../../../nodehost/index.js";

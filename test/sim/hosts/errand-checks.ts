@@ -1,7 +1,8 @@
 /**
  * The invariants of the objects of errands.ts. attempt-checks.ts has those of a single effect.
  *
- * - Effects, timers and questions end once, in the life of the object that has begun them, unless that ends first.
+ * - Effects, timers and questions end once, in the incarnation of the object that started them, unless that object is
+ *   removed first.
  * - No removed object returns through the calls of its effects.
  * - No caller reaches an object that is long past its expiry.
  * - Timers that are due before the expiry run before it, also after a downtime. The expiry then waits for their effects,

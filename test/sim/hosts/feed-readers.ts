@@ -1,7 +1,7 @@
 /**
- * Two readers of the change feed in the simulator of objects, one as a user has it and one as the archive has it, and the
- * client of the shelves that they follow besides all other objects. They run the real client of the feed. Now and then a
- * reader stops, stays away, and starts again from an older cursor with the mirror that it has.
+ * Two readers of the change feed in the simulator of objects, one configured like a user's and one like the archive's,
+ * and the client of the shelves that they follow besides all other objects. They run the real client of the feed. Now
+ * and then a reader stops, stays away, and starts again from an older cursor with the mirror that it has.
  *
  * Invariants:
  * - When the faults have ended, a reader that only waits gets a mirror that equals the export. It then sends no request.

@@ -1,4 +1,4 @@
-/** What Drumline's state machines say that they take of the heap, against V8's own count. */
+/** Compares the heap estimates of Drumline's state machines with V8's own count. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";

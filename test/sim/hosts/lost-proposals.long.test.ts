@@ -1,6 +1,6 @@
 /**
- * Requests that a host cannot serve soon are refused at once, so that clients try another host. Real engine, virtual
- * time.
+ * Requests that a host cannot serve soon are refused immediately, so that clients try another host. Real engine,
+ * virtual time.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,8 +1,8 @@
 /**
  * Injects faults, drawn from the random stream of the world: power loss, frozen processes, partitions, bad links, slow,
- * full and broken disks, orderly restarts of hosts and replicas, snapshots, leaders that step down, replaced
- * members, and sick state machines. Each run draws which kinds it may see (swarm testing), so that frequent faults do not hide rare
- * combinations.
+ * full and broken disks, graceful restarts of hosts and replicas, snapshots, leaders that step down, replaced members,
+ * and unhealthy state machines. Each run draws which kinds it may see (swarm testing), so that frequent faults do not
+ * hide rare combinations.
  */
 import { isOpError, type NodeHost } from "../../../nodehost/index.js";
 import type { Clients } from "./clients.js";

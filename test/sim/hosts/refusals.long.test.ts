@@ -1,6 +1,6 @@
 /**
- * What callers get from a leader, for each combination of shortages on its host. refusals.txt has the right answers;
- * DRUMLINE_REWRITE=1 writes it anew.
+ * Checks what callers get from a leader, for each combination of shortages on its host. refusals.txt has the right
+ * answers; DRUMLINE_REWRITE=1 regenerates it.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

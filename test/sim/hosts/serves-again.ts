@@ -1,7 +1,7 @@
 /**
- * The invariant of sick hosts: once all other faults have ended, a shard with a working quorum serves again in bounded
- * time, although the state machine of one voter still hangs. Serving means that the host of the leader answers a write,
- * because clients go there.
+ * The invariant for unhealthy hosts: once all other faults have ended, a shard with a working quorum serves again in
+ * bounded time, although the state machine of one voter still hangs. Serving means that the host of the leader answers
+ * a write, because clients go there.
  */
 import { noOpSession } from "../../../nodehost/index.js";
 import { kvPut, SHARD, type SimCluster } from "./sim-cluster.js";

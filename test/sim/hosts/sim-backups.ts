@@ -1,4 +1,7 @@
-/** Backs a simulated keyspace up with the masters' own cut, and restores it into shards without Raft. */
+/**
+ * Backs a simulated keyspace up with the masters' own code for a consistent cut, and restores it into shards without
+ * Raft.
+ */
 import { Readable } from "node:stream";
 import { type CutPort, cutKeyspace } from "../../../master/backup/keyspace-cut.js";
 import { copiedPayload } from "../../../nodehost/backups.js";

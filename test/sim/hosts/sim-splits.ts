@@ -1,6 +1,7 @@
 /**
- * Stands in for the masters in splits of simulated shards. It follows their order (docs/internals/splitting.md), aborts
- * at any step before the publication, and lets any order arrive again much later.
+ * Stands in for the masters in splits of simulated shards. It follows their sequence of steps
+ * (docs/internals/splitting.md), aborts at any step before the publication, and lets any request arrive again much
+ * later.
  *
  * Invariants: no slot ever has two shards that take commands, and in the end each has one. A retired shard keeps no
  * object, and any other only those of its slots.

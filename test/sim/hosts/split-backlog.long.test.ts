@@ -1,4 +1,4 @@
-/** The order to freeze, for a shard whose messages wait. */
+/** Tests the request to freeze a shard that has undelivered messages. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** Splits around a release. */
+/** Tests splits during a rolling release of the application. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";

@@ -1,6 +1,6 @@
 /**
- * Hosts without enough processor time for all their shards: each turn takes longer than an election timeout. After a
- * restart every shard must still elect a leader and keep it. Real engine, virtual time.
+ * Hosts without enough CPU time for all their shards: each turn takes longer than an election timeout. After a restart
+ * every shard must still elect a leader and keep it. Real engine, virtual time.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

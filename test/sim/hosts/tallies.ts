@@ -1,5 +1,5 @@
 /**
- * A type that writes down all that happens to its objects, so that tally-clients.ts can tell whether anything was
+ * A type that records everything that happens to its objects, so that tally-clients.ts can tell whether anything was
  * lost, repeated or overtaken. It has rows, an index, garbage, messages, timers, alarms and work that fails.
  */
 import { type CommandContext, collection, defineObject } from "../../../nodehost/objects.js";

@@ -1,5 +1,5 @@
 /**
- * The callers of tallies.ts, and their invariants. Half of their calls go by ranges from before a split.
+ * The callers of tallies.ts, and their invariants. Half of their calls are routed by ranges from before a split.
  *
  * - Commands, messages, timers and alarms count once, and a repeated call gets its first answer.
  * - The messages from one object to another keep their order.

@@ -1,6 +1,6 @@
 /**
  * A type in any number of versions, each of which counts money in a smaller unit. It knows only the public interface of
- * objects. A payment reaches a till by one of all ways in which work is stored, and becomes a row there.
+ * objects. A payment reaches a till by any of the ways in which work can be stored, and becomes a row there.
  */
 import { type Asked, collection, defineObject, type Reply } from "../../../nodehost/objects.js";
 import { type Env, pause } from "../../../shared/env/env.js";

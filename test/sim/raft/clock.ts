@@ -1,6 +1,5 @@
 /**
- * The monotonic clock of a node: starts at any value, runs fast or slow, jumps ahead or stands still, but never goes
- * back.
+ * The monotonic clock of a node: starts at any value, runs fast or slow, jumps ahead or stops, but never goes back.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 

@@ -1,7 +1,7 @@
 /**
  * Attacks with isolated members and leaders. A voter that was cut off is removed, keeps campaigning, and is reconnected
  * while the others cannot hear their leader: its messages must have no effect. And a leader with a lease transfers
- * leadership and receives nothing more, or is cut off for good: nobody may be elected before its lease has expired.
+ * leadership and receives nothing more, or is cut off permanently: nobody may be elected before its lease has expired.
  */
 
 import { EntryType } from "../../../shared/raft/block.js";

@@ -1,7 +1,7 @@
 /**
  * The end of a run: links heal, faults stop, and every member runs again. Within 20 election timeouts there must be one
- * leader, a new write and a new read must succeed, and all members must hold the same log. The limit starts anew
- * whenever members make progress, because a long log takes its time through a small window.
+ * leader, a new write and a new read must succeed, and all members must hold the same log. The limit restarts whenever
+ * members make progress, because a long log takes a long time through a small window.
  */
 import { roleOf } from "../../../shared/types/membership.js";
 import { type SimNode, Violation, type World } from "./model.js";

@@ -1,4 +1,6 @@
-/** The API ports of the simulated hosts, as far as masters use them for silent hosts. They obey the network's cuts. */
+/**
+ * The API ports of the simulated hosts, as far as masters use them to probe silent hosts. They obey network partitions.
+ */
 import type { TransferLeaders } from "../../../master/loop/api-transfers.js";
 import type { AskHost } from "../../../master/loop/silent-hosts.js";
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";

@@ -1,9 +1,9 @@
 /**
- * Conditions that must hold some time after all faults have ended:
- * V1 every shard is as specified; V2 then nothing more is done; V3 this also holds when a host is gone for good; V4 no
- * leftover replicas; V5 no more replicas moved than necessary; V6 no acknowledged write is lost; V7 every operation has
- * ended; V10 every shard takes writes, and no host with a member has a full disk.
- * V9, that every slot has a shard that serves again, is in keyspace.ts. V8, for shards that lost their quorum of data, is in scenarios.long.test.ts.
+ * Conditions that must hold some time after all faults have ended: V1 every shard is as specified; V2 then nothing more
+ * is done; V3 this also holds when a host is gone permanently; V4 no leftover replicas; V5 no more replicas moved than
+ * necessary; V6 no acknowledged write is lost; V7 every operation has ended; V10 every shard takes writes, and no host
+ * with a member has a full disk. V9, that every slot has a shard that serves again, is in keyspace.ts. V8, for shards
+ * that lost their quorum of data, is in scenarios.long.test.ts.
  */
 
 import type { ShardRecord, ShardSpec } from "../../../master/db/index.js";

@@ -1,6 +1,6 @@
 /**
- * Faults that never end, and the choice of the machines that get them. The others are the sound core: a majority of the
- * masters, and so many hosts that the faulty ones are no large outage.
+ * Faults that never end, and the choice of the machines that get them. The other machines are the healthy core: a
+ * majority of the masters, and so many hosts that the faulty ones are no large outage.
  */
 import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
 import { isOpError } from "../../../shared/errors.js";

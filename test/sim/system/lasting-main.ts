@@ -1,4 +1,4 @@
-/** Command line of the seeded runs of masters and hosts with faults that stay: `npm run sim -- system-lasting …`. */
+/** Command line of the seeded runs of masters and hosts with permanent faults: `npm run sim -- system-lasting …`. */
 import { systemMain } from "./command.js";
 import { LASTING_EVENTS } from "./lasting.js";
 

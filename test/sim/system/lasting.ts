@@ -1,7 +1,7 @@
 /**
- * V11, the promise of docs/reference/guarantees.md: a shard that has a quorum of sound members comes to strength on
- * sound hosts, in bounded time and with no command, whatever the other hosts keep doing. Progress does not extend the
- * deadline.
+ * V11, the promise of docs/reference/guarantees.md: a shard that has a quorum of healthy members becomes fully
+ * replicated on healthy hosts, in bounded time and with no command, whatever the other hosts keep doing. Progress does
+ * not extend the deadline.
  *
  * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
  */

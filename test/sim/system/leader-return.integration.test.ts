@@ -1,4 +1,4 @@
-/** Orderly restarts with the default `downAfter`, in the whole system on virtual time. M19 checks the leaders. */
+/** Graceful restarts with the default `downAfter`, in the whole system on virtual time. M19 checks the leaders. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsOf } from "../../kit/volume.js";

@@ -3,7 +3,8 @@
  * stored, so that a seed with gigabytes costs little more than one without: a state machine says how large it is, a disk
  * counts that as used, and the snapshot of a large shard takes long to arrive.
  *
- * Every host could hold all shards. It is short of room while other programs fill its disk, or its application its heap.
+ * Every host could hold all shards. It is short of space while other programs fill its disk, or its application its
+ * heap.
  */
 import type { NodeHost } from "../../../nodehost/index.js";
 import type { App } from "../../../nodehost/rsm/index.js";

@@ -1,6 +1,6 @@
 /**
- * Feature levels with real masters and hosts on virtual time. A host plays an older version by reporting that version,
- * sending its build in the handshake, and ignoring the level in the masters' replies.
+ * Feature levels with real masters and hosts on virtual time. A host imitates an older version by reporting that
+ * version, sending its build in the handshake, and ignoring the level in the masters' replies.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

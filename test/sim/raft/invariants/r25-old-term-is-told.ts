@@ -1,7 +1,7 @@
 /**
  * R25: a node that campaigns or leads in an old term, and whose message arrives, is told the newer term; otherwise it
  * could stay behind for ever (P16). Checked only if the receiver has already sent a message in its term: that term is
- * then durable, and the answer can leave at once. Removed replicas get a different answer.
+ * then durable, and the answer can leave immediately. Removed replicas get a different answer.
  */
 import { type Message, MessageType } from "../../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";

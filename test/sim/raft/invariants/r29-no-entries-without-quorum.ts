@@ -1,8 +1,8 @@
 /**
  * R29: a leader that runs without check-quorum and has lost its quorum sends no entries: they would keep followers from
  * electing another leader (P17). The leader must notice at its first tick after an election timeout plus two heartbeat
- * intervals without a quorum; after waking from quiescence the time starts anew. Messages prepared before that tick may
- * still go out, because a frozen leader learns the time before it collects its output.
+ * intervals without a quorum; after waking from quiescence the time starts again. Messages prepared before that tick
+ * may still go out, because a frozen leader learns the time before it collects its output.
  */
 
 import { MessageType } from "../../../../shared/raft/message.js";

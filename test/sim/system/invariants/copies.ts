@@ -1,4 +1,4 @@
-/** The copies of shards that masters plan, and those that are under way. */
+/** The replica additions that masters plan, and those that are in flight. */
 import { type OperationStep, targetOf } from "../../../../master/db/index.js";
 import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId, ShardId } from "../../../../shared/types/ids.js";

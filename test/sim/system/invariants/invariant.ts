@@ -1,6 +1,6 @@
 /**
  * Interface of an invariant of the whole system, with its hooks and what it can observe. There is one file for each,
- * from m1.ts on.
+ * named after its code, such as m01-keep-quorum.ts.
  */
 import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostRequest } from "../../../../shared/types/control.js";

@@ -1,7 +1,7 @@
 /**
  * M4: a new voter was a non-voting member that has caught up. A voter is removed only if the remaining voters are as
- * many as specified, if its data is damaged or lost for good (its own host may be the only place for its replacement), or if it
- * does not work and its successor is live and caught up (M9).
+ * many as specified, if its data is damaged or lost permanently (its own host may be the only place for its
+ * replacement), or if it does not work and its replacement is live and caught up (M9).
  */
 import { type Operation, targetOf } from "../../../../master/db/index.js";
 import type { HostId, ReplicaId, ShardId, TimeMs } from "../../../../shared/types/ids.js";

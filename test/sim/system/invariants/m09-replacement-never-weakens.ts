@@ -1,5 +1,5 @@
 /**
- * M9: while a lost voter is replaced, each step survives every set of further failures, the newcomer's included, that
+ * M9: while a lost voter is replaced, each step survives every set of further failures, the new member's included, that
  * the shard survived before the step. So the shard is never weaker than without the repair. A member is lost if its
  * data is gone, or its machine has been dead for longer than `blindMs`; it counts as never returning.
  */

@@ -1,7 +1,7 @@
 /**
- * M12, for state machines that hang. A shard with a working quorum serves again in bounded time: no replica goes on
- * leading at an entry that another voter has applied. Masters remove such a voter only when another one has applied that
- * entry, and restart it only while the others are a quorum.
+ * M12, for state machines that hang. A shard with a working quorum serves again in bounded time: no replica keeps
+ * leading while it is stuck at an entry that another voter has applied. Masters remove such a voter only when another
+ * one has applied that entry, and restart it only while the others are a quorum.
  */
 import type { HostId, Index, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../../../shared/types/membership.js";

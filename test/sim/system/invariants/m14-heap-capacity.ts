@@ -1,7 +1,7 @@
 /**
  * M14: no step of the masters with a shard of known size takes a host above its heap. When a host is told to join a
- * shard, its heap has room for that shard and for all others that it is still copying. A host that would give up the
- * copy by itself does not excuse the masters.
+ * shard, its heap has capacity for that shard and for all others that it is still copying. A host that would abort the
+ * transfer by itself does not excuse the masters.
  */
 import { targetOf } from "../../../../master/db/index.js";
 import { HEAP_SHARES } from "../../../../shared/types/heap.js";

@@ -1,8 +1,8 @@
 /**
- * M15: no copy that the masters start by themselves makes a host refuse writes. When they plan one, the disk and the heap
- * of its host hold it at its peak, together with the other copies to that host. A host that would give up the copy by
- * itself does not excuse the masters. Only a size that no report has yet does, and a replica that the host's last
- * report shows as stopped: the masters do not count its heap.
+ * M15: no replica addition that the masters start by themselves makes a host refuse writes. When they plan one, the
+ * disk and the heap of the target host can hold it at its peak, together with the other additions to that host. It is
+ * no excuse that the host would abort the transfer by itself. There are only two exceptions: a size that no report
+ * contains yet, and a replica that the host's last report shows as stopped, whose heap the masters do not count.
  */
 import { LIMITS } from "../../../../shared/limits.js";
 import { HEAP_SHARES } from "../../../../shared/types/heap.js";

@@ -1,7 +1,7 @@
 /**
  * M16: no repair or drain gives up the spread over zones for a host that is only busy. A drain waits for that host. A
- * repair may take another one when the copies to the busy host have stood still for `downAfter`, or for a minute if that
- * is longer.
+ * repair may take another one when the snapshot transfers to the busy host have stalled for `downAfter`, or for a
+ * minute if that is longer.
  */
 
 import { targetOf } from "../../../../master/db/index.js";

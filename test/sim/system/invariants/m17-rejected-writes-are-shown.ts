@@ -1,4 +1,7 @@
-/** M17: `status` names a shard that has refused writes for several reports, if the leading master hears those. */
+/**
+ * M17: `status` names a shard that has refused writes for several reports, if the leading master receives those
+ * reports.
+ */
 import { statusOf } from "../../../../master/views/views.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { whyRefusesWrites } from "../calm.js";

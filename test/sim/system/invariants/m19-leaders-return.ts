@@ -1,7 +1,7 @@
 /**
- * M19: a host that returns from an orderly restart gets its share of the leaders within ten seconds. After that, no shard
- * with a voter on the host is led by a host that has two leaders more. The time runs while all machines are up and the
- * masters may balance. A crash ends the promise, because it makes the masters back off.
+ * M19: a host that returns from a graceful restart gets its share of the leaders within ten seconds. After that, no
+ * shard with a voter on the host is led by a host that has two leaders more. The time runs while all machines are up
+ * and the masters may balance. A crash suspends the invariant, because it makes the masters back off.
  */
 import type { Invariant, Sight } from "./invariant.js";
 
