@@ -81,7 +81,7 @@ async function refusesDates(reader: Reader): Promise<void> {
   assert.deepEqual([before, after, await one.echo(3)], [1, 2, 3]);
 }
 
-test("a Date passes Node, pages, HTTP and the command line, and stays on disk", async (t) => {
+test("a Date survives the Node client, the browser client, HTTP, the command line and storage on disk", async (t) => {
   const options = { data: await tempDir(), storage: "disk" } as const;
   const first = await opened(t, server, options);
   await passesDates(first, "node");
@@ -116,7 +116,7 @@ test("a Date passes Node, pages, HTTP and the command line, and stays on disk", 
   assert.ok((await cli("get", "main", "calendar", "copy")).includes(`"due":${AS_JSON}`));
 });
 
-test("the clients of 0.3 get an error for a Date, and their other calls go on", async (t) => {
+test("the clients of 0.3 get an error for a Date, and their other calls still work", async (t) => {
   const old = await oldBuild("ef507d80");
   const oldObjects = await old.objects();
   const drumline = await opened(t, server, {});

@@ -62,7 +62,7 @@ const WITHOUT_OPEN = ["7bd38e7", "d0943532"];
 
 for (const release of releases().filter((one) => !WITHOUT_OPEN.includes(one))) {
   for (const storage of ["memory", "disk"] as const) {
-    test(`${release}: a directory of open with storage ${storage} goes on, and serves its clients`, async (t) => {
+    test(`${release}: a directory of open with storage ${storage} still opens, and serves its clients`, async (t) => {
       const old = await oldBuild(release);
       const oldObjects = await old.objects();
       const [then, now] = [defineOffice(oldObjects, { isUp: false }), defineOffice(objects, { isUp: true })];

@@ -34,14 +34,14 @@ for (let seed = 0; seed < PROGRAMS; seed++) {
 }
 
 for (const [fault, words] of Object.entries(FAULTS)) {
-  test(`it is found that ${fault}`, (t) => {
+  test(`the differential test finds that ${fault}`, (t) => {
     const found = [...findings.values()].filter((finding) => words.test(finding));
     assert.notEqual(found.length, 0);
     t.diagnostic(`${found.length} of ${PROGRAMS} programs, such as ${found[0]?.slice(0, 200)}`);
   });
 }
 
-test("it is found that a large index exhausts the heap", () => {
+test("the differential test finds that a large index exhausts the heap", () => {
   const seeds = [...findings].filter(([, finding]) => finding.includes(HUGE)).map(([seed]) => seed);
   const script = `
     import { Differential } from ${JSON.stringify(new URL("../kit/drafts/differential.js", import.meta.url))};

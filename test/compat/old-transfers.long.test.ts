@@ -25,7 +25,7 @@ function defineRoom({ defineObject, collection }: typeof objects) {
   });
 }
 
-test("clients of 0.3 and of today read each other's exports", async (t) => {
+test("clients of 0.3 and of this build read each other's exports", async (t) => {
   const old = await oldBuild("ef507d80");
   const Room = defineRoom(objects);
   const host = await server.open({ objects: [Room], data: await tempDir(), shards: 1, ...PATIENT });
@@ -69,7 +69,7 @@ for (const [release, hosts] of TRIED.flatMap(({ release }) => [
   [release, release],
   [release, "today"],
 ])) {
-  test(`on hosts of ${hosts}, clients of ${release} and today read the same records, keys and rows in the same order`, async (t) => {
+  test(`on hosts of ${hosts}, clients of ${release} and this build read the same records, keys and rows in the same order`, async (t) => {
     const old = await oldBuild(release);
     const [{ open }, library] = hosts === "today" ? [server, objects] : [await old.server(), await old.objects()];
     const host = await open({ objects: [defineRoom(library)], data: await tempDir(), shards: 5, ...PATIENT });

@@ -89,7 +89,7 @@ for (const release of RECORDED) {
       assert.ok(names.some((name) => name.endsWith(".jsonl.open")));
     });
 
-    test(`${release}, ${storage}: the present build continues the change feed`, async (t) =>
+    test(`${release}, ${storage}: the current build continues the change feed`, async (t) =>
       continueRecording(t, await unpackFeed(release, storage)));
   }
 }

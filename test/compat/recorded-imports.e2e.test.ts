@@ -79,7 +79,7 @@ for (const release of RECORDED) {
       assert.equal(forms.includes("table of objects 1"), storage === "disk");
     });
 
-    test(`${release}, ${storage}: the present build finishes the import`, async (t) =>
+    test(`${release}, ${storage}: the current build finishes the import`, async (t) =>
       finishRecording(t, await unpackImports(release, storage)));
   }
 }

@@ -19,7 +19,7 @@ const [EARLY, BACK, LATE] = [accountsNamed("early", 2), accountsNamed("back", 2)
 const KEYS = [...EARLY, ...BACK, ...LATE];
 
 for (const storage of ["memory", "disk"] as const) {
-  test(`ef507d80, ${storage}: rows, indexes and waiting work take versions 2, 1 and 3 after the upgrade`, async (t) => {
+  test(`ef507d80, ${storage}: rows, indexes and pending work survive versions 2, 1 and 3 after the upgrade`, async (t) => {
     const limit = limitOf(t);
     let running: OpenDeployment | undefined;
     t.after(() => running?.close());

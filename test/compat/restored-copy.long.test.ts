@@ -19,7 +19,7 @@ for (const release of recordings()) {
   const { objects: recorded, offices } = readRecording(release);
   if (recorded === undefined) continue;
 
-  test(`${release}: its backup is verified, exported and restored as a copy, which its client does not count`, async (t) => {
+  test(`${release}: its backup is verified, exported and restored as a second keyspace, which its client ignores`, async (t) => {
     const b = await BackedUp.open(t, { shards: 1, app: objects.objectApp(BANK, Object.values(defineBank(objects))) });
     const top = await tempDir();
     unpack(release, top, ["backup"]);

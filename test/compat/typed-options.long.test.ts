@@ -30,7 +30,7 @@ type Opened = Awaited<ReturnType<typeof open>>;
 export const asConnected = (mock: Pick<FeedClient, MembersOf07>): Connected => mock;
 export const asOpened = (mock: Pick<Opened, MembersOf07 | "addresses" | typeof Symbol.asyncDispose>): Opened => mock;
 
-test("options of find and follow that were typed for 0.3 still fit, and are read as they were", async () => {
+test("options of find and follow that were typed for 0.3 still compile, and mean the same", async () => {
   const byCents = (state: { cents: number }): IndexValue | undefined => state.cents;
   const Log = defineObject("log", {
     initial,

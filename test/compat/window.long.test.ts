@@ -101,7 +101,7 @@ class Machines {
 }
 
 for (const release of releases().filter((one) => !PEERS.some((peer) => peer.release === one))) {
-  test(`servers of ${release} are refused with the ways out, and come to no harm`, async (t) => {
+  test(`servers of ${release} are refused with instructions for upgrading, and are not harmed`, async (t) => {
     const build = await oldBuild(release);
     const old = { library: await build.library(), masters: await build.masters(), admin: await build.admin() };
     const machines = await Machines.open(t);

@@ -27,7 +27,7 @@ async function open(t: TestContext, count: number, callers: number) {
   return { bank, client, depositors: new Depositors(t, client, count, callers) };
 }
 
-test("the 100 of 5,000 accounts that a release has spoiled are corrected, and no deposit is lost", async (t) => {
+test("the 100 of 5,000 accounts that a release has corrupted are corrected, and no deposit is lost", async (t) => {
   const { bank, client, depositors } = await open(t, 5_000, 8);
   const archiver = bank.archiver();
   await bank.nextMark(archiver);

@@ -9,7 +9,7 @@ import { accounts, Bank, Depositors } from "./kit-archive.js";
 
 const COUNT = 1_000_000;
 
-test("the first listing of a million objects, and their export at a time, run in a heap of 256 MiB", async (t) => {
+test("the first listing of a million objects, and their export at a point in time, run in a heap of 256 MiB", async (t) => {
   const bank = await Bank.create(t);
   await bank.serve("Account", "--shards 12");
   const client = await bank.connect();

@@ -5,7 +5,9 @@ import { exportOf, marksOf, readerOf } from "../kit/archives.js";
 import { noSmallDisk, SmallDisk } from "../kit/small-disk.js";
 import { accounts, Bank, Depositors } from "./kit-archive.js";
 
-test("an archiver ends on a full disk, keeps its marks, and continues its base", { skip: noSmallDisk }, async (t) => {
+test("an archiver exits on a full disk, keeps its marks, and continues its base after a restart", {
+  skip: noSmallDisk,
+}, async (t) => {
   const [disk, bank] = [await SmallDisk.mount(t, "tmpfs", 32), await Bank.create(t)];
   symlinkSync(disk.path, bank.archive);
   await bank.serve();

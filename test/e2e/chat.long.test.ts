@@ -70,7 +70,7 @@ const INTRUSIONS = `(async () => {
   return Promise.all(calls.map((call) => call.catch((error) => error.code))).finally(() => drumline.close());
 })()`;
 
-test("two pages see every message once and in order, whatever is killed, and whatever others try", {
+test("two browsers see every message once and in order, despite kills and unauthorized calls", {
   skip,
 }, async (t) => {
   const deployment = await openDeployment(fileOf("../../examples/chat/objects.js"));

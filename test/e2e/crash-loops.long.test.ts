@@ -11,7 +11,7 @@ import { LoadedCluster } from "./kit-cluster.js";
 
 const DOWN_AFTER_MS = 15_000;
 
-test("orderly restarts move nothing; a crash loop and repeated freezes end with the replicas elsewhere", async (t) => {
+test("graceful restarts move no replicas; a crash loop and repeated freezes move them to other hosts", async (t) => {
   const limit = limitOf(t);
   const loaded = await LoadedCluster.start(t, { limit, hosts: 5, shards: 5, downAfterMs: DOWN_AFTER_MS });
   const { cluster, load } = loaded;

@@ -95,7 +95,7 @@ for (const [name, hosts, open] of [
   ["objects on disk, without a spare host", 3, openObjects],
   ["kv-disk, with a spare host", 4, openKv],
 ] as const) {
-  test(`a flipped bit is found and healed: ${name}`, async (t) => {
+  test(`a flipped bit is detected and repaired: ${name}`, async (t) => {
     const { cluster, data, file, isHealed } = await prepare(t, hosts, open, "5s");
     assert.ok(flipBitIn(file, COLD) > 0);
 
@@ -112,7 +112,7 @@ for (const [name, hosts, open] of [
     t.diagnostic(`${2 * calls} calls`);
   });
 
-  test(`pages that crash LMDB end a killed host only once more: ${name.split(",")[0]}`, async (t) => {
+  test(`a truncated LMDB file crashes a restarted host only once: ${name.split(",")[0]}`, async (t) => {
     const { cluster, data, leader, file, isHealed } = await prepare(t, 4, open, "7d");
     await leader.process.kill();
     // A read of a mapped page beyond the end of its file raises SIGBUS.

@@ -75,7 +75,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     assert.match(await page.locator("a.host.bad").innerText(), /host-0:7500\s[\s\S]*down/);
   });
 
-  it("keeps the masters' reason apart from the other sentences", async (t) => {
+  it("shows the masters' reason separately from the other text", async (t) => {
     head = { mode: "warming", reason: "new leader, waiting for reports" };
     t.after(() => {
       head = {};
@@ -107,7 +107,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     assert.deepEqual(complaints, []);
   });
 
-  it("draws the last hour, tells the value under the pointer, and leaves a gap where a host was silent", async () => {
+  it("draws the last hour, shows the value under the pointer, and leaves a gap where a host was silent", async () => {
     await show("load", "Load");
     const writes = page.locator("figure", { hasText: "Writes per second" });
     assert.equal(await writes.locator(".reading").innerText(), "1,071");

@@ -130,7 +130,7 @@ interface Head {
   readonly masters: readonly { readonly raftAddress: string; readonly isLeader: boolean }[];
 }
 
-test("Ctrl-C, which npm forwards a second time, stops all children in order and leaves no directory", async (t) => {
+test("Ctrl-C, which npm forwards a second time, stops all children gracefully and leaves no directory", async (t) => {
   const limit = limitOf(t);
   const temp = await tempDir();
   const demo = new Demo(t, "", [], { temp });
@@ -145,7 +145,7 @@ test("Ctrl-C, which npm forwards a second time, stops all children in order and 
   assert.match(demo.stdout, /stopping all processes/);
 });
 
-test("a demo whose output is closed ends, and leaves no process and no directory", async (t) => {
+test("a demo whose output is closed exits, and leaves no process and no directory", async (t) => {
   const limit = limitOf(t);
   const temp = await tempDir();
   const demo = new Demo(t, "", [], { temp });

@@ -32,7 +32,9 @@ function metricsAskedFor(): Set<string> {
   return new Set(texts.join("\n").match(/\b(drumline_[a-z0-9_]+|process_[a-z_]+|nodejs_[a-z0-9_]+)\b/g));
 }
 
-test("master and host with the users of deploy/nats; metrics", { skip: skipWithoutNatsServer() }, async (t) => {
+test("a master and a host run with the users of deploy/nats, and export the metrics that monitoring queries", {
+  skip: skipWithoutNatsServer(),
+}, async (t) => {
   const directory = await tempDir();
   await run("sh", [join(ROOT, "deploy/certificates.sh"), "nats", "nats"], { cwd: directory });
   const conf = readFileSync(join(ROOT, "deploy/nats/server.conf"), "utf8")

@@ -108,7 +108,7 @@ test("the pages of the examples", { skip: skipWithoutChromium() }, async (t) => 
   await t.test("the chat logs in to the room that was asked for, and says why it refuses", () =>
     withPages(browser, chatServer(drumline), useChat),
   );
-  await t.test("the shop shows stock and orders in every window, and pages cannot change the stock", () =>
+  await t.test("the shop shows stock and orders in every window, and browser clients cannot change the stock", () =>
     withPages(browser, shopServer(drumline), useShop),
   );
   await t.test("the agent's answer replaces its broken attempt, through a reload", () =>

@@ -72,7 +72,7 @@ async function underWrites(drumline: ObjectClient, seed: number, trouble: () => 
 }
 
 for (const storage of ["memory", "disk"]) {
-  test(`a mirror stays right through kills, a repair and splits, with the storage ${storage}`, async (t) => {
+  test(`a mirror stays correct through kills, a repair and splits, with the storage ${storage}`, async (t) => {
     const hostFlags = (): string[] => ["--app-module", beside("../kit/shelves.js")];
     const cluster = new LocalCluster({ directory: await tempDir(), downAfterMs: 5_000, hostFlags });
     t.after(() => cluster.kill());

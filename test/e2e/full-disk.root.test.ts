@@ -29,24 +29,28 @@ async function deploymentOf(t: TestContext, storage: ObjectStorage, diskMiB = DI
   return { disk, live, printed, freeShare };
 }
 
-test("it fills its disk, is killed, deletes rows, and has the space back after another start", OPTIONS, async (t) => {
-  const { disk, live, printed, freeShare } = await deploymentOf(t, "disk");
-  const [filled] = await live("fill", "kill");
-  const { code, rows } = filled as { code: string; rows: number };
-  assert.equal(code, "DL_ERR_DISK_FULL");
-  assert.ok(freeShare() < 0.2 && rows > 10_000, `${rows} rows, ${freeShare()} of the disk is free`);
-  // Writes resume 4 MiB above the reserve. The fill can end just below that, and a start gives back another segment.
-  disk.fill(RESERVED_FREE_BYTES);
-  assert.deepEqual(await live("rows", "add", "delete", "rows"), [rows, "DL_ERR_DISK_FULL", "deleted", 20]);
-  disk.free();
-  assert.ok(freeShare() < 0.3);
-  assert.deepEqual(await live("rows", "add"), [20, "added"]);
-  assert.ok(freeShare() > 0.7, `${freeShare()} of the disk is free`);
-  assert.doesNotMatch(printed.join(""), /No space left|\bat .*lmdb/);
-});
+test(
+  "a process fills its disk, is killed, deletes rows, and has the space back after another restart",
+  OPTIONS,
+  async (t) => {
+    const { disk, live, printed, freeShare } = await deploymentOf(t, "disk");
+    const [filled] = await live("fill", "kill");
+    const { code, rows } = filled as { code: string; rows: number };
+    assert.equal(code, "DL_ERR_DISK_FULL");
+    assert.ok(freeShare() < 0.2 && rows > 10_000, `${rows} rows, ${freeShare()} of the disk is free`);
+    // Writes resume 4 MiB above the reserve. The fill can end just below that, and a start gives back another segment.
+    disk.fill(RESERVED_FREE_BYTES);
+    assert.deepEqual(await live("rows", "add", "delete", "rows"), [rows, "DL_ERR_DISK_FULL", "deleted", 20]);
+    disk.free();
+    assert.ok(freeShare() < 0.3);
+    assert.deepEqual(await live("rows", "add"), [20, "added"]);
+    assert.ok(freeShare() > 0.7, `${freeShare()} of the disk is free`);
+    assert.doesNotMatch(printed.join(""), /No space left|\bat .*lmdb/);
+  },
+);
 
 test(
-  "a provider that hangs gets `start` refused, and that process gets out of a full disk, too",
+  "a provider that hangs gets `start` refused, and that process also recovers from a full disk",
   OPTIONS,
   async (t) => {
     const { live, freeShare } = await deploymentOf(t, "disk", 2 * DISK_MIB);
@@ -63,7 +67,7 @@ test(
   },
 );
 
-test("it starts, reads and deletes although another program has taken every free byte", OPTIONS, async (t) => {
+test("a process starts, reads and deletes although another program has taken every free byte", OPTIONS, async (t) => {
   const { disk, live } = await deploymentOf(t, "memory");
   assert.deepEqual(await live("add", "add", "kill"), ["added", "added"]);
   disk.fill();

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { loseHostOfFullDeployment, openHeaps, STEP_ROWS } from "./kit-heaps.js";
 
-test("a repair of objects waits for room in a heap, and finishes when a host joins", (t) =>
+test("a repair of objects waits for free heap, and finishes when a host joins", (t) =>
   loseHostOfFullDeployment(t, "logs"));
 
-test("a keyspace that is filled without end is refused by its smallest heap, also after a restart of all", async (t) => {
+test("a keyspace that keeps growing refuses writes when its smallest heap is full, also after all hosts restart", async (t) => {
   const sizes = [200, 80, 128];
   const heaps = await openHeaps(t, sizes, "logs");
   const { cluster, limit, drumline } = heaps;

@@ -2,5 +2,4 @@
 import { test } from "node:test";
 import { loseHostOfFullDeployment } from "./kit-heaps.js";
 
-test("a repair of kv waits for room in a heap, and finishes when a host joins", (t) =>
-  loseHostOfFullDeployment(t, "kv"));
+test("a repair of kv waits for free heap, and finishes when a host joins", (t) => loseHostOfFullDeployment(t, "kv"));

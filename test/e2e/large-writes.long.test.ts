@@ -24,13 +24,13 @@ async function load(t: TestContext, args: readonly string[], isInMemory: boolean
 }
 
 for (const storage of ["memory", "disk"]) {
-  test(`objects, ${storage}: one process with its callers`, async (t) => {
+  test(`objects, ${storage}: one process with a small heap survives the large writes of its callers`, async (t) => {
     await load(t, [HEAP, PROGRAM, storage, await tempDir()], storage === "memory");
   });
 }
 
 for (const storage of ["memory", "disk", "kv", "kv-disk"]) {
-  test(`${storage}: a cluster of three, which then starts again`, async (t) => {
+  test(`${storage}: a cluster of three survives large writes, and restarts afterwards`, async (t) => {
     const limit = limitOf(t);
     const cluster = new LocalCluster({
       directory: await tempDir(),

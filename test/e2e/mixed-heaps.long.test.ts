@@ -26,7 +26,7 @@ interface Account {
   deposit(amount: number): Promise<number>;
 }
 
-test("under calls, 0.5 is upgraded around a split, and a repair beside one of its hosts that is nearly full", async (t) => {
+test("a rolling upgrade from 0.5 under load survives a split, and a repair while an old host is nearly full", async (t) => {
   const [limit, directory] = [limitOf(t), await tempDir()];
   const [old, present] = [await homeOf(RELEASE), ROOT].map((home, at) => {
     const module = join(directory, `build-${at}`, "accounts.mjs");

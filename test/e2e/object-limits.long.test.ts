@@ -83,7 +83,7 @@ function otherThan(host: Member): Member {
   return cluster.hosts.find((one) => one !== host) ?? assert.fail("one host");
 }
 
-test("a state has up to 1 MiB and 100 levels, whether it is written at once or grows", async () => {
+test("a state has up to 1 MiB and 100 levels, whether it is written in one command or grows", async () => {
   for (const { name, call } of callRoutes()) {
     const [large, deep] = [`state large ${name}`, `state deep ${name}`];
     const tooBig = /1048577 bytes, at most 1048576/;
@@ -377,7 +377,7 @@ test("a host keeps 4,096 idle connections, and 64 MiB of incomplete bodies; then
   assert.match(await answerTo(kept, " ".repeat(256 * KIB)), /^HTTP\/1.1 200/);
 });
 
-test("a command may run for 9 s; after 10 s its host ends and names it", async (t) => {
+test("a command may run for 9 s; after 10 s its host exits and names the command", async (t) => {
   const [slow, endless] = ["slow", deployment.keyAwayFrom("slow", "endless")] as const;
   const sleep = (key: string, ms: number): Promise<unknown> => {
     const client = new HostClient(deployment.hostOf("single", key).apiAddress);
@@ -425,7 +425,7 @@ test("a host has up to 1,024 HTTP calls in progress", async () => {
   assert.ok(!results.some(isTooMany), "1,024 calls are accepted");
 });
 
-test("64 MiB of messages wait for a shard that is away; then commands cannot send, and all arrive later", async () => {
+test("64 MiB of messages wait for a shard that is unavailable; then commands cannot send, and all arrive later", async () => {
   const away = deployment.hostOf("single", "late");
   const sender = deployment.keyAwayFrom("late", "sender");
   await away.process.kill();

@@ -101,7 +101,7 @@ function beside(key: string, suffix: string, skip = 0): string {
   }
 }
 
-test("alarms and messages fill a link to 96 MiB; 64 MiB that wait close to callers, 128 MiB to growth", async () => {
+test("alarms and messages fill a link to 96 MiB; a backlog of 64 MiB stops callers, and 128 MiB stops growth", async () => {
   const target = keyOn(hostAt(0), "t");
   const relay = keyOn(hostAt(1), `>${target}`);
   const near = beside(relay, "near");
@@ -228,7 +228,7 @@ test("at 384 MiB of failed messages a shard refuses all deliveries, until they a
   await counts(healthy, 1);
 });
 
-test("a request has a minute to arrive, and an Idempotency-Key holds for five minutes", () => times);
+test("a request has a minute to arrive, and an Idempotency-Key is valid for five minutes", () => times);
 
 /** Waits beside the other tests. */
 async function checkTimes(): Promise<void> {

@@ -125,7 +125,9 @@ async function withBucket(t: TestContext) {
   return { project, directory: bucket.directory, stored: () => stored().sort(), age };
 }
 
-test("a copy in a bucket is kept for 30 days, and is missed when it lapses", { skip: NO_RCLONE }, async (t) => {
+test("an offsite backup is kept for 30 days, and an alert fires when the newest one is too old", {
+  skip: NO_RCLONE,
+}, async (t) => {
   const { project, directory, stored, age } = await withBucket(t);
   const [copy, alert] = [cronCommand("sh offsite.sh"), cronCommand("--max-age 26h")];
   assert.notEqual(await project.type(alert), "", "the bucket is empty");
@@ -198,7 +200,7 @@ test("a machine that comes back empty leaves the bucket alone until it is restor
   assert.deepEqual(await all((await project.open(t)).export()), before);
 });
 
-test("the recipes that undo a mistake change nothing once their copy is gone", async (t) => {
+test("the recipes that undo a mistake change nothing once their restored keyspace is gone", async (t) => {
   const project = new Project(await createProject({}));
   project.env["DRUMLINE_MASTER"] = "./data";
   const drumline = await project.open(t);
@@ -220,7 +222,7 @@ test("the recipes that undo a mistake change nothing once their copy is gone", a
 
 const NO_DUCKDB = spawnSync("duckdb", ["--version"]).status === 0 ? false : "needs duckdb";
 
-test("each run of a report has the present sums of the objects", { skip: NO_DUCKDB }, async (t) => {
+test("each run of a report has the current sums of the objects", { skip: NO_DUCKDB }, async (t) => {
   const files = {
     "report.sql": printed(REPORTS, "CREATE VIEW"),
     ".duckdbrc": "SET autoinstall_known_extensions = false;\n",

@@ -116,7 +116,7 @@ test("log: only the shard that fills it is refused", OPTIONS, async (t) => {
   await agree(ALL_WRITE, "log");
 });
 
-test("disk: objects are refused on the reserve, and other shards go on", OPTIONS, async (t) => {
+test("disk: writes of objects are refused at the reserve, and other shards keep working", OPTIONS, async (t) => {
   const { disk, agree } = await deploy(t, { diskMib: 128 });
   disk?.fill(6 * MIB);
   await agree(["DL_ERR_DISK_FULL", "ok", "ok"], "disk");
@@ -134,16 +134,20 @@ const FULL = {
 };
 
 for (const [cause, { nodeOptions, value }] of Object.entries(FULL)) {
-  test(`${cause}: Drumline's shards in memory are refused, and an own state machine goes on`, OPTIONS, async (t) => {
-    const { box, fill, agree } = await deploy(t, { nodeOptions });
-    let count = 0;
-    // The first refusal comes right at the mark, so the next collection may find the host below it again.
-    await agree(["DL_ERR_HEAP_FULL", "DL_ERR_HEAP_FULL", "ok"], cause, async () => {
-      const added = await fill((n) => box(count + n).put(value(count + n)), "DL_ERR_HEAP_FULL");
-      if (added > 0) t.diagnostic(`${added} values were accepted before a refusal`);
-      count += added;
-    });
-    for (let n = 0; n < count; n++) await box(n).drop();
-    await agree(ALL_WRITE, cause);
-  });
+  test(
+    `${cause}: Drumline's shards in memory are refused, and a custom state machine keeps working`,
+    OPTIONS,
+    async (t) => {
+      const { box, fill, agree } = await deploy(t, { nodeOptions });
+      let count = 0;
+      // The first refusal comes right at the mark, so the next collection may find the host below it again.
+      await agree(["DL_ERR_HEAP_FULL", "DL_ERR_HEAP_FULL", "ok"], cause, async () => {
+        const added = await fill((n) => box(count + n).put(value(count + n)), "DL_ERR_HEAP_FULL");
+        if (added > 0) t.diagnostic(`${added} values were accepted before a refusal`);
+        count += added;
+      });
+      for (let n = 0; n < count; n++) await box(n).drop();
+      await agree(ALL_WRITE, cause);
+    },
+  );
 }

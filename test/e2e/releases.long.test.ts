@@ -145,7 +145,7 @@ async function versionsFound(client: ObjectClient): Promise<number[] | undefined
   }
 }
 
-test("four hosts release version 2, go back to 1 and release 3, and every amount is booked once", async (t) => {
+test("four hosts release version 2, roll back to 1 and release 3, and every amount is booked once", async (t) => {
   const limit = limitOf(t);
   const orders = new Orders();
   const hosts = await startHosts(t, limit, await startProvider(t, orders));

@@ -27,7 +27,7 @@ function type(cwd: string, line: string): Promise<Answer> {
   });
 }
 
-test("the commands of the page on releasing back up, check, watch, roll back and fix forward", async (t) => {
+test("the commands in the guide to releasing back up, check, watch, roll back and fix forward", async (t) => {
   let terminals: Terminals | undefined;
   // Hooks run in order, so the process ends before its directory is removed.
   t.after(() => terminals?.close());

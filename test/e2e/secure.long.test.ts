@@ -41,7 +41,7 @@ function tlsLines(name: string): string {
   return `tlsCa: certs/${name}/ca.crt\ntlsCert: certs/${name}/tls.crt\ntlsKey: certs/${name}/tls.key\n`;
 }
 
-test("everything encrypted, callers identified: a killed host is replaced", {
+test("with encryption and authenticated callers, a killed host is replaced", {
   skip: skipWithoutNatsServer(),
 }, async (t) => {
   const limit = limitOf(t);

@@ -51,7 +51,7 @@ test("a wrong command is refused, and leaves the others of its batch alone", { s
   assert.throws(() => machine.lookup('["lend",1]'), /must begin with one of shelves/);
 });
 
-test("a copy moves only between two books that exist", { skip }, async (t) => {
+test("a copy of a book moves only between two books that exist", { skip }, async (t) => {
   const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir: await tempDir() }])) as SqlMachine;
   t.after(() => machine.close());
   await machine.open();
@@ -123,7 +123,7 @@ test("old code, new code and a later replay agree on each command of a rolling r
   assert.equal(joined.machine.lookup('["cents"]'), '[{"cents":7}]');
 });
 
-test("a query cannot write, and a text with two statements is refused", { skip }, async (t) => {
+test("a query cannot write, and a string with two statements is refused", { skip }, async (t) => {
   const insert = "INSERT INTO notes VALUES (1) RETURNING id";
   const queries = { insert, all: "SELECT id FROM notes" };
   const commands = { twice: `${insert}; ${insert}`, last: "SELECT last_insert_rowid() AS id", insert };
@@ -228,7 +228,9 @@ test("random commands have the results and leave the tables of plain SQLite", { 
     assert.ok(reasons.has(reason), reason);
 });
 
-test("a full database is ENOSPC and no result, because other replicas may have room", { skip }, async (t) => {
+test("a full database throws ENOSPC instead of a result, because other replicas may have space", {
+  skip,
+}, async (t) => {
   const tables = "PRAGMA max_page_count = 8; CREATE TABLE IF NOT EXISTS notes (text TEXT)";
   const schema = { tables, commands: { add: "INSERT INTO notes VALUES (?)" }, queries: {} };
   const machine = new SqlMachine(schema, await tempDir());

@@ -54,7 +54,7 @@ test("every mutant is within reach of a layer that can catch it, and names tests
   assert.deepEqual(of("master/plan/plan.ts"), []);
 });
 
-test("a machine that is too slow for the time limit catches no bug", async () => {
+test("a timeout on a slow machine does not count as a caught bug", async () => {
   const trees = findTrees();
   const layers = new Layers(trees, { seeds: 1, steps: 5_000, stallMs: 1 });
   for (const mutant of [

@@ -22,7 +22,9 @@ test("Prometheus accepts every rule, and every query of Grafana", { skip }, asyn
   promtool(["check", "rules", ALERT_RULES, file]);
 });
 
-test("alerts about objects fire for lasting trouble, also while leaders move, and not for a moment", { skip }, () => {
+test("alerts about objects fire for persistent trouble, also while leaders move, and not for a brief one", {
+  skip,
+}, () => {
   const at = (time: string, series: AlertCase["series"], ...firing: string[]): AlertCase => ({
     at: time,
     series,
@@ -52,47 +54,57 @@ test("alerts about objects fire for lasting trouble, also while leaders move, an
   ]);
 });
 
-test("a heap that stays nearly full makes a ticket, and one that keeps refusing pages", { skip }, () =>
-  checkAlerts(
-    [
-      { at: "11m", series: { drumline_heap_live_ratio: "0.7x60" }, firing: [ticket("DrumlineHeapNearlyFull")] },
-      { at: "11m", series: { drumline_heap_live_ratio: "0.69x60" }, firing: [] },
-      // Each deletion lets a few writes pass.
-      {
-        at: "3m",
-        series: { drumline_heap_full: "1 0 ".repeat(8).trim() },
-        firing: ['{alertname="DrumlineHeapFull",severity="page"}'],
-      },
-      { at: "3m", series: { drumline_heap_full: "1 0x20" }, firing: [] },
-    ],
-    "DrumlineHeap.*",
-  ),
+test(
+  "a heap that stays nearly full raises a ticket alert, and one that keeps refusing writes raises a page alert",
+  { skip },
+  () =>
+    checkAlerts(
+      [
+        { at: "11m", series: { drumline_heap_live_ratio: "0.7x60" }, firing: [ticket("DrumlineHeapNearlyFull")] },
+        { at: "11m", series: { drumline_heap_live_ratio: "0.69x60" }, firing: [] },
+        // Each deletion lets a few writes pass.
+        {
+          at: "3m",
+          series: { drumline_heap_full: "1 0 ".repeat(8).trim() },
+          firing: ['{alertname="DrumlineHeapFull",severity="page"}'],
+        },
+        { at: "3m", series: { drumline_heap_full: "1 0x20" }, firing: [] },
+      ],
+      "DrumlineHeap.*",
+    ),
 );
 
-test("lasting lack of room or spread makes a ticket, and shards that keep refusing writes page", { skip }, () =>
-  checkAlerts(
-    [
-      { at: "16m", series: { drumline_master_room_short: "1x70" }, firing: [ticket("DrumlineRoomShort")] },
-      { at: "16m", series: { drumline_master_disks_nearly_full: "2x70" }, firing: [ticket("DrumlineDisksNearlyFull")] },
-      {
-        at: "61m",
-        series: { drumline_master_shards_not_spread: "3x250" },
-        firing: [ticket("DrumlineShardsNotSpread")],
-      },
-      // Balancing spreads the shards some minutes after a zone has returned.
-      { at: "61m", series: { drumline_master_shards_not_spread: "3x60 0x190" }, firing: [] },
-      {
-        at: "3m",
-        series: { drumline_master_shards_refusing_writes: "1 0 ".repeat(8).trim() },
-        firing: ['{alertname="DrumlineShardsRefuseWrites",severity="page"}'],
-      },
-      { at: "3m", series: { drumline_master_shards_refusing_writes: "1 0x20" }, firing: [] },
-    ],
-    "Drumline(Room|Disks|ShardsNot|ShardsRefuse).*",
-  ),
+test(
+  "a persistent lack of capacity or spread raises a ticket, and shards that keep refusing writes raise a page",
+  { skip },
+  () =>
+    checkAlerts(
+      [
+        { at: "16m", series: { drumline_master_room_short: "1x70" }, firing: [ticket("DrumlineRoomShort")] },
+        {
+          at: "16m",
+          series: { drumline_master_disks_nearly_full: "2x70" },
+          firing: [ticket("DrumlineDisksNearlyFull")],
+        },
+        {
+          at: "61m",
+          series: { drumline_master_shards_not_spread: "3x250" },
+          firing: [ticket("DrumlineShardsNotSpread")],
+        },
+        // Balancing spreads the shards some minutes after a zone has returned.
+        { at: "61m", series: { drumline_master_shards_not_spread: "3x60 0x190" }, firing: [] },
+        {
+          at: "3m",
+          series: { drumline_master_shards_refusing_writes: "1 0 ".repeat(8).trim() },
+          firing: ['{alertname="DrumlineShardsRefuseWrites",severity="page"}'],
+        },
+        { at: "3m", series: { drumline_master_shards_refusing_writes: "1 0x20" }, firing: [] },
+      ],
+      "Drumline(Room|Disks|ShardsNot|ShardsRefuse).*",
+    ),
 );
 
-test("a shard that stays too large for auto makes a ticket", { skip }, () =>
+test("a shard that stays too large for auto raises a ticket", { skip }, () =>
   checkAlerts(
     [
       { at: "16m", series: { drumline_master_shards_oversized: "1x70" }, firing: [ticket("DrumlineShardsOversized")] },
@@ -102,7 +114,7 @@ test("a shard that stays too large for auto makes a ticket", { skip }, () =>
   ),
 );
 
-test("a split that lasts a minute pages, and three that are aborted in a row make a ticket", { skip }, () =>
+test("a split that lasts a minute raises a page, and three that are aborted in a row raise a ticket", { skip }, () =>
   checkAlerts(
     [
       {
@@ -205,7 +217,7 @@ test("a master that is down is noticed under any job name, also if it is no targ
   return checkAlerts(cases, "DrumlineMasterDown");
 });
 
-test("shards without a leader page also when the masters cannot tell", { skip }, () => {
+test("shards without a leader raise a page even if the masters cannot report them", { skip }, () => {
   const page = ['{alertname="DrumlineShardsUnavailable",severity="page"}'];
   const series = (leading: string, hears: string, unavailable: string, leaderless: string) => ({
     'drumline_master_leading{instance="m"}': leading,
@@ -228,7 +240,7 @@ test("shards without a leader page also when the masters cannot tell", { skip },
   return checkAlerts(cases, "DrumlineShardsUnavailable");
 });
 
-test("a fault makes a ticket even if its symptom keeps pausing, and the ticket ends with the fault", { skip }, () => {
+test("a fault raises a ticket even if its symptom keeps pausing, and the ticket ends with the fault", { skip }, () => {
   const faults = [
     ["RoomShort", "drumline_master_room_short"],
     ["DisksNearlyFull", "drumline_master_disks_nearly_full"],
@@ -256,7 +268,9 @@ test("a fault makes a ticket even if its symptom keeps pausing, and the ticket e
   return checkAlerts(cases, `Drumline(${faults.map(([name]) => name).join("|")})`);
 });
 
-test("a master that keeps crashing, a stalled replica and a flapping connection to NATS make tickets", { skip }, () => {
+test("a master that keeps crashing, a stalled replica and a flapping connection to NATS raise tickets", {
+  skip,
+}, () => {
   const flapping = "0 0 1 ".repeat(20).trim();
   const series = {
     'up{job="j",instance="m"}': flapping,
@@ -274,7 +288,7 @@ test("a master that keeps crashing, a stalled replica and a flapping connection 
 
 const page = (name: string): string => `{alertname="${name}",severity="page"}`;
 
-test("hosts that keep failing alert at once, also across a change of the leading master", { skip }, () => {
+test("hosts that keep failing alert immediately, also across a change of the leading master", { skip }, () => {
   const metrics = ["hosts_failing", "hosts_bad_targets", "hosts_failing_alike", "shards_crashing_hosts"];
   const all = (values: string) => Object.fromEntries(metrics.map((name) => [`drumline_master_${name}`, values]));
   const tickets = [ticket("DrumlineHostFailing"), ticket("DrumlineCopiesFailing")];
@@ -287,7 +301,7 @@ test("hosts that keep failing alert at once, also across a change of the leading
   return checkAlerts(cases, "Drumline(HostFailing|CopiesFailing|HostsFailingAlike|ShardCrashesHosts)");
 });
 
-test("healed damage makes a ticket, damage that stays pages, and a check that does not run is noticed", {
+test("repaired damage raises a ticket, persistent damage raises a page, and a check that does not run is noticed", {
   skip,
 }, () => {
   const [found, unchecked] = [ticket("DrumlineDamageFound"), ticket("DrumlineDataNotChecked")];
@@ -307,7 +321,7 @@ test("healed damage makes a ticket, damage that stays pages, and a check that do
   return checkAlerts(cases, "Drumline(DamageFound|ReplicaDamaged|DataNotChecked)");
 });
 
-test("a refused token file makes a ticket", { skip }, () => {
+test("a refused token file raises a ticket", { skip }, () => {
   const series = { 'drumline_access_files_refused{files="tokens"}': "1x20" };
   const firing = [ticket("DrumlineAccessFilesRefused", 'files="tokens"')];
   return checkAlerts([{ at: "3m", series, firing }], "DrumlineAccessFilesRefused");
@@ -353,7 +367,7 @@ test("a broken or vanished deployment raises its alerts beside a healthy one", {
   return checkAlerts(cases, "Drumline(NoMasterLeads|ShardsUnavailable|.*Backup.*)", "5m");
 });
 
-test("the only deployment pages once when it vanishes, and not when it gets a label", { skip }, () => {
+test("the only deployment raises one page when it vanishes, and not when it gets a label", { skip }, () => {
   const [plain, labelled] = ["drumline_master_leading", 'drumline_master_leading{deployment="live"}'];
   const page = (labels = ""): string[] => [`{alertname="DrumlineNoMasterLeads",severity="page"${labels}}`];
   const cases = [
@@ -365,7 +379,7 @@ test("the only deployment pages once when it vanishes, and not when it gets a la
   return checkAlerts(cases, "DrumlineNoMasterLeads");
 });
 
-test("an archiver that is stopped, stuck or keeps crashing makes a ticket, and a restart does not", { skip }, () => {
+test("an archiver that is stopped, stuck or keeps crashing raises a ticket, and a restart does not", { skip }, () => {
   const age = (deployment: string, instance: string): string =>
     `drumline_archive_mark_age_seconds{keyspace="main",deployment="${deployment}",instance="${instance}"}`;
   const firing = [ticket("DrumlineArchiveStale", 'keyspace="main",deployment="live"')];
@@ -386,7 +400,9 @@ test("an archiver that is stopped, stuck or keeps crashing makes a ticket, and a
   );
 });
 
-test("lasting rejections by a host or its clients make a ticket, and a burst or a busy host does not", { skip }, () => {
+test("persistent rejections by a host or its clients raise a ticket, and a burst or a busy host does not", {
+  skip,
+}, () => {
   const series = (overloaded: string, byHost: string, byClients: string) => ({
     drumline_overloaded: overloaded,
     drumline_overload_rejections_total: byHost,
@@ -402,7 +418,7 @@ test("lasting rejections by a host or its clients make a ticket, and a burst or 
   return checkAlerts(cases, "DrumlineHostOverloaded");
 });
 
-test("an import that holds timers back for an hour makes a ticket", { skip }, () => {
+test("an import that holds timers back for an hour raises a ticket", { skip }, () => {
   const cases = [
     { at: "65m", series: { drumline_objects_held: "86x70" }, firing: [ticket("DrumlineImportUnfinished")] },
     { at: "65m", series: { drumline_objects_held: "86x40 0x30" }, firing: [] },

@@ -107,7 +107,7 @@ test("the commands for systemd create every file that the units read", { skip: s
   await run("nats-server", ["-t", "-c", natsFile("cluster.conf", join(at, "nats"))], { env: variables });
 });
 
-test("an invalid word creates no certificate", async () => {
+test("an invalid argument creates no certificate", async () => {
   for (const words of ["host", "client eve root", "client eve read more", "host ..", "host a/b", "peer a"]) {
     await assert.rejects(certificates(words), { code: 2 }, words);
   }

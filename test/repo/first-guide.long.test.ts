@@ -58,7 +58,7 @@ async function withProgram<T>(code: string, use: (folder: string) => Promise<T>)
   }
 }
 
-test("the example of the first guide continues when one of its three processes ends", async () => {
+test("the example of the first guide continues when one of its three processes exits", async () => {
   const code = example();
   const ports = await freePortTriples(3);
   const placed = code.replace(/\$\{7590 \+ 10 \* n\}/, `\${${JSON.stringify(ports)}[n - 1]}`);

@@ -45,7 +45,7 @@ test("the lockfile matches package.json and names no registry host", () => {
 /** npm runs these scripts automatically: when it installs the package from git, and when it packs it. */
 const LIFE_CYCLE = ["prepare", "prepack"];
 
-test("npm's own steps are prepare and prepack only", () => {
+test("the only npm lifecycle scripts are prepare and prepack", () => {
   for (const name of Object.keys(manifest.scripts)) {
     if (!LIFE_CYCLE.includes(name)) assert.doesNotMatch(name, /^(pre|post)/);
   }
@@ -98,7 +98,7 @@ test("compiled code is cached only where no other user can write", (t) => {
   assert.equal(cacheDirectory(parent), undefined);
 });
 
-test("a too old Node is named, by the command and by the bootstrap", async () => {
+test("the command and the bootstrap report a Node version that is too old", async () => {
   const old = 'Object.defineProperty(process, "versions", { value: { ...process.versions, node: "18.20.8" } });';
   const preload = ["--import", `data:text/javascript,${encodeURIComponent(old)}`];
   const stderr = "drumline: Node 18.20.8 is not supported, expected ^20.19.0 or >=22.12.0\n";

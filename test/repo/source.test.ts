@@ -177,7 +177,7 @@ test("modules have no mutable state", () => {
   none(product.flatMap((path) => findLines(path, read(path), banned, "mutable state of a module")));
 });
 
-test("no silenced compiler, no EventEmitter", () => {
+test("no source silences the compiler or uses EventEmitter", () => {
   none(
     ts
       .filter((path) => !path.startsWith("test/repo/"))
@@ -198,7 +198,7 @@ test("only the gate, the state machine and the code of splits ask whether a shar
   );
 });
 
-test("no path of one machine, and no document outside of the repository", () => {
+test("no file names a machine-specific path, or a document outside of the repository", () => {
   const words = [
     ["", "work", ""],
     ["", "home", ""],
@@ -210,7 +210,7 @@ test("no path of one machine, and no document outside of the repository", () => 
   none(textFiles().flatMap((path) => findLines(path, read(path), pattern, "names this machine")));
 });
 
-test("tests are not narrowed, and skipped only with a reason", () => {
+test("tests are not focused with only, and are skipped only with a reason", () => {
   none(
     ts
       .filter(isTest)

@@ -32,7 +32,9 @@ const nodes = { [process.versions.node.split(".")[0] ?? ""]: process.execPath, [
 
 for (const program of readdirSync(join(SOURCE, "programs")).filter((name) => !NOT_FOR_EACH_NODE.includes(name))) {
   for (const [version, node] of Object.entries(nodes)) {
-    test(`beside ${program.replace(".mjs", "")}, on Node ${version}`, { timeout: 2 * HANG_MS }, async () => {
+    test(`the package works together with ${program.replace(".mjs", "")}, on Node ${version}`, {
+      timeout: 2 * HANG_MS,
+    }, async () => {
       const { code, stdout, stderr } = await run(node, [join(project, "programs", program)], await tempDir());
       assert.deepEqual([code, stdout], [0, "passed\n"], stderr);
     });

@@ -87,7 +87,7 @@ function places(top: string): Place[] {
   return found;
 }
 
-test("P48: a flipped bit anywhere is reported by name, or changes nothing", async (t) => {
+test("P48: a flipped bit anywhere is reported with the file name, or changes nothing", async (t) => {
   const top = await directory(t);
   const place = `${top}-copy`;
   const opener = new Opener();

@@ -40,34 +40,37 @@ test("machines that map their own name to 127.0.1.1 form a deployment, and NATS 
   }),
 );
 
-test("a server whose address or name is not there yet exits with 1, so that it is started again", MACHINE_TEST, (t) =>
-  withMachines(t, {}, async ({ a }) => {
-    // Names are looked up in /etc/hosts only.
-    writeFileSync(join(a.dir, "nsswitch.conf"), "hosts: files\n");
-    a.wrap("sh", "-c", 'mount --bind nsswitch.conf /etc/nsswitch.conf && exec "$@"', "sh");
-    const late = "198.51.100.1";
-    const several = "--deployment-id 7 --masters";
-    const commands = [
-      `serve --host ${late} ${several} ${late}:7400`,
-      `serve --host late ${several} late:7400`,
-      `serve --host ${late} ${several} ${a.address}:7400`,
-      `serve --host ${late} ${several} ${late}:7400 --nats 127.0.0.1:4222`,
-      `nodehost --host ${late} --ports 7600 --instances 2 --deployment-id 7`,
-      "nodehost --raft-address 127.0.0.1:0 --api-address late:7701 --deployment-id 7",
-    ];
-    for (const [at, command] of commands.entries()) {
-      const { code, stderr } = await a.run(`${command} --data data-${at}`);
-      assert.deepEqual([code, /DL_ERR_INVALID_ADDRESS/.test(stderr)], [1, true], `${command}: ${stderr}`);
-    }
+test(
+  "a server whose address or name is not available yet exits with 1, so that it is started again",
+  MACHINE_TEST,
+  (t) =>
+    withMachines(t, {}, async ({ a }) => {
+      // Names are looked up in /etc/hosts only.
+      writeFileSync(join(a.dir, "nsswitch.conf"), "hosts: files\n");
+      a.wrap("sh", "-c", 'mount --bind nsswitch.conf /etc/nsswitch.conf && exec "$@"', "sh");
+      const late = "198.51.100.1";
+      const several = "--deployment-id 7 --masters";
+      const commands = [
+        `serve --host ${late} ${several} ${late}:7400`,
+        `serve --host late ${several} late:7400`,
+        `serve --host ${late} ${several} ${a.address}:7400`,
+        `serve --host ${late} ${several} ${late}:7400 --nats 127.0.0.1:4222`,
+        `nodehost --host ${late} --ports 7600 --instances 2 --deployment-id 7`,
+        "nodehost --raft-address 127.0.0.1:0 --api-address late:7701 --deployment-id 7",
+      ];
+      for (const [at, command] of commands.entries()) {
+        const { code, stderr } = await a.run(`${command} --data data-${at}`);
+        assert.deepEqual([code, /DL_ERR_INVALID_ADDRESS/.test(stderr)], [1, true], `${command}: ${stderr}`);
+      }
 
-    const alone = a.serve("--ports 7402");
-    await a.says(/FOUNDING A NEW DEPLOYMENT[\s\S]*Commands:/);
-    const busy = await a.run(`serve --host ${a.address} ${several} ${a.address}:7400 --data busy`);
-    assert.deepEqual([busy.code, /ADDRESS_IN_USE.*nats-server/.test(busy.stderr)], [1, true], busy.stderr);
-    alone.signal("SIGTERM");
-    await alone.exited;
-    const again = a.serve();
-    await a.says(/Commands:/);
-    assert.doesNotMatch(again.output, /FOUNDING/);
-  }),
+      const alone = a.serve("--ports 7402");
+      await a.says(/FOUNDING A NEW DEPLOYMENT[\s\S]*Commands:/);
+      const busy = await a.run(`serve --host ${a.address} ${several} ${a.address}:7400 --data busy`);
+      assert.deepEqual([busy.code, /ADDRESS_IN_USE.*nats-server/.test(busy.stderr)], [1, true], busy.stderr);
+      alone.signal("SIGTERM");
+      await alone.exited;
+      const again = a.serve();
+      await a.says(/Commands:/);
+      assert.doesNotMatch(again.output, /FOUNDING/);
+    }),
 );

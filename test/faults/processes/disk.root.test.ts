@@ -36,7 +36,7 @@ const STUCK_MS = 40_000;
 const MIB = 1024 * 1024;
 const VALUE_BYTES = 16 * 1024;
 
-test("P45: a write error of the log ends that host with one line, the others continue, a restart loses nothing", {
+test("P45: a write error of the log stops that host with one log line, the others continue, and a restart loses nothing", {
   skip: missing("strace"),
   timeout: HANG_MS,
 }, async (t) => {
@@ -74,7 +74,7 @@ test("P45: a write error of the log ends that host with one line, the others con
   t.diagnostic(await assertHistory(clients));
 });
 
-test("P46: a leader with a hanging disk gives way; when the write is overdue it falls silent and ends", {
+test("P46: a leader with a hanging disk loses its leadership; when the write is overdue it goes silent and exits", {
   skip: missing("strace"),
   timeout: HANG_MS,
 }, async (t) => {

@@ -107,7 +107,7 @@ test("each of three sites is cut off and returns, and the voters span three site
   });
 });
 
-test("a snapshot of 100 MB on a line of 20 Mbit/s changes no leader and fails no call", DISTANCE_TEST, (t) =>
+test("a snapshot of 100 MB on a link of 20 Mbit/s changes no leader and fails no call", DISTANCE_TEST, (t) =>
   withMachines(t, { ...OPTIONS, zones: ["a", "b", "c", "d"] }, async (world) => {
     // Unlike BBR, CUBIC fills the queue of the line, in which the heartbeats wait, too.
     const cubic = 'ip route replace "$0" dev eth0 congctl cubic && exec "$@"';

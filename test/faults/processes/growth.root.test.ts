@@ -150,7 +150,7 @@ test("one process grows to three machines through crashes, and then loses the fi
   }),
 );
 
-test("empty machines wait; an order founds the deployment, and only once", MACHINE_TEST, (t) =>
+test("empty machines wait; cluster found creates the deployment, and only once", MACHINE_TEST, (t) =>
   explained(t, async (world) => {
     const { a, b, c, masters, admin, tls } = world;
     const d = world.machine(3);

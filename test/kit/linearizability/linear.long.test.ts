@@ -156,7 +156,7 @@ test("known cases: compare-and-set", () => {
   assert.equal(verdict([op(1, cas("x", "a"), undefined, [0]), op(2, GET, got("a"), [1, 2])]), "violation");
 });
 
-test("a wrong key among hard ones is found fast; too few steps give no verdict", () => {
+test("a non-linearizable key among hard ones is found quickly; too few steps give no verdict", () => {
   const many = Array.from({ length: 14 }, (_, i) => op(i, put(`v${i}`), OK, [0, 100]));
   // Nobody wrote 'never', so every order of the fourteen concurrent writes must be tried.
   const hard = [...many, op(50, GET, got("never"), [0, 100])];

@@ -40,7 +40,7 @@ test("heartbeats keep shards awake and led, and need no turn of any replica", as
   await cluster.close();
 });
 
-test("members that only got heartbeats elect another leader when these end", async () => {
+test("followers that only got heartbeats elect another leader when the heartbeats stop", async () => {
   const cluster = await awakeCluster();
   const { world } = cluster;
   const dead = cluster.leaderNow();

@@ -54,7 +54,7 @@ async function open(segmentBytes: number, config: Partial<ReplicaConfig>) {
 
 const OFTEN = { snapshotEntries: 10, compactionOverhead: 0 };
 
-test("a new member that gains on the log needs one snapshot, however often the leader compacts", async () => {
+test("a new member that is catching up needs one snapshot, however often the leader compacts", async () => {
   const { seen, write, join, gap, keptEntries } = await open(8 * MIB, OFTEN);
   await write(30);
   await join();
@@ -91,7 +91,7 @@ test("by default a log of few large entries leads to a snapshot, and little of i
   assert.equal(seen.sent, 1, "the new member takes the snapshot instead of the whole log");
 });
 
-test("settings of the user stand alone", async () => {
+test("explicit snapshot and compaction settings override the size-based defaults", async () => {
   for (const snapshotEntries of [0, 20_000]) {
     const { seen, write } = await open(16 * MIB, { snapshotEntries });
     await write(120);

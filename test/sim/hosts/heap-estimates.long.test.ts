@@ -42,7 +42,7 @@ for (const [count, chars] of [
   [30_000, 8],
   [5_000, 1_000],
 ] as const) {
-  test(`kv with values of ${chars} bytes`, () => {
+  test(`the heap estimate matches V8 for kv with values of ${chars} bytes`, () => {
     const machine = new KvMachine();
     return compare(
       () => heapOf(machine[MEMORY_USE]()),
@@ -77,7 +77,7 @@ for (const [what, objects, name, ...args] of [
   ["long rows", 30, "append", 150, 1_000],
 ] as const) {
   for (const isDecoded of [true, false])
-    test(`${what}, ${isDecoded ? "decoded" : "at rest"}`, () => {
+    test(`the heap estimate matches V8 for ${what}, ${isDecoded ? "decoded" : "encoded"}`, () => {
       const shards = new ObjectShards([Thing]);
       const { cache } = shards.machine()[MEMORY_USE]();
       if (cache !== undefined && !isDecoded) cache.bytesMax = 0;

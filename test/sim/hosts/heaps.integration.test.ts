@@ -75,7 +75,7 @@ test("the fullest replica stops growth on all, after a warning; deletions pass, 
   assert.deepEqual([heap(0).requested, heap(1).requested], [0, 0]);
 });
 
-test("a full host holds its shards for the time of a restart, but not after its death", async () => {
+test("a full host that crashes keeps blocking writes for the time of a restart, but not longer", async () => {
   const { cluster, world, add, fill } = await open([9_000, 9_000, 1_000]);
   await assert.rejects(fill(200), FULL);
   cluster.crash(2);
@@ -105,7 +105,7 @@ function reporting(app: App, use: (pairBytes: number) => Partial<MachineMemory>)
   return { ...app, create };
 }
 
-test("gaps count as far as the pages of the heap have them", async () => {
+test("fragmentation counts as used heap only as far as the heap's page size confirms it", async () => {
   for (const [pagesToUsed, refusedAt] of [
     [1.5, 0.6],
     [1, 0.85],
@@ -119,7 +119,7 @@ test("gaps count as far as the pages of the heap have them", async () => {
   }
 });
 
-test("decoded objects give their room to the data, and are missing in reports", async () => {
+test("decoded objects are evicted when the data needs the heap, and are not counted in reports", async () => {
   const caches: { bytes: number; bytesMax: number; tidy(): void }[] = [];
   const { cluster, world, heap, fill, shareOf } = await open([1_000, 9_000, 9_000], (app, heap) => {
     const cache = { bytes: 0, bytesMax: 0, tidy };
@@ -174,7 +174,7 @@ function opaque(app: App): App {
   return { ...app, create };
 }
 
-test("an application's own state machine is warned about and sized, but not refused", async () => {
+test("a custom state machine is warned about and sized, but not refused", async () => {
   const { cluster, heap, fill, shareOf, warnings } = await open([1_000, 1_000, 1_000], opaque);
   await fill(150);
   assert.ok(shareOf(0) > 0.9);

@@ -16,7 +16,7 @@ const SESSION_SEEDS = volume(2, 12);
 const WITNESS_SEEDS = volume(3, 10);
 const STORAGE_SEEDS = volume(1, 6);
 
-test("with sessions every proposal is applied once, and no watching reader goes back (P36, P37, P38)", async () => {
+test("with sessions every proposal is applied once, and no watching reader sees an older value (P36, P37, P38)", async () => {
   let acknowledged = 0;
   let retries = 0;
   let watched = 0;
@@ -34,7 +34,7 @@ test("with sessions every proposal is applied once, and no watching reader goes 
   );
 });
 
-test("with a witness every promise is kept; it never leads and has no data of clients (P23, P31)", async () => {
+test("with a witness every invariant holds; it never leads and has no data of clients (P23, P31)", async () => {
   const seeds = Array.from({ length: 40 }, (_, i) => 10_001 + i).filter((seed) => drawShape(seed).witness);
   let [commits, onDisk, inMemory] = [0, 0, 0];
   for (const [i, seed] of seeds.slice(0, WITNESS_SEEDS).entries()) {
@@ -61,7 +61,7 @@ test("every kind of fault alone is survived", async () => {
 });
 
 for (const fault of STORAGE_FAULTS) {
-  test(`${fault}: the directory is refused each time, and no promise is broken (P49, P50)`, async () => {
+  test(`${fault}: the directory is refused each time, and no invariant is violated (P49, P50)`, async () => {
     let refused = 0;
     for (let seed = 300; seed < 300 + STORAGE_SEEDS; seed++) {
       const faults: Fault[] = [fault, "crash", "isolate", "snapshot", "replaceMember"];

@@ -8,7 +8,7 @@ import { objectRun } from "./object-run.js";
 const FIRST = FIRST_SEED + 100;
 
 for (let seed = FIRST; seed < FIRST + 10; seed++) {
-  test(`objects keep their promises: seed ${seed}`, async () => {
+  test(`objects satisfy their invariants: seed ${seed}`, async () => {
     const { problems, log } = await objectRun({ seed });
     assert.ok(problems.length === 0, [...log, ...problems, `again: npm run sim -- objects --seed ${seed}`].join("\n"));
   });

@@ -10,7 +10,7 @@ const ENOUGH_SEEDS = 31;
 /** Drawn mixes seldom have a downtime next to a rollback, so the last seed has this one. */
 const RARE_MIX = ["release", "rollback", "downtime"] as const;
 
-test("objects keep their promises in every mix of features and faults", async (t) => {
+test("objects satisfy their invariants in every mix of features and faults", async (t) => {
   const seeds = volume(GATE_SEEDS.objects, ENOUGH_SEEDS);
   const missed = new Set<string>([...SITUATIONS, ...PAIRS]);
   for (let seed = 1; seed <= seeds; seed++) {

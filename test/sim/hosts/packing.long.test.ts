@@ -14,7 +14,7 @@ async function rest(sim: SimCluster, hosts = HOSTS): Promise<void> {
   await sim.world.when("all are packed", () => !packed(sim, hosts).includes(0), 20_000);
 }
 
-test("packed replicas write and read at every member, under the same leader", async () => {
+test("packed replicas serve writes and reads at every member, under the same leader", async () => {
   const sim = await SimCluster.open({ hosts: 3 }, 3);
   const leader = await sim.leader();
   await sim.put(leader, "a", "0");
@@ -31,7 +31,7 @@ test("packed replicas write and read at every member, under the same leader", as
   await sim.close();
 });
 
-test("reports, statistics, metrics and reads that may be old leave a replica packed", async () => {
+test("reports, statistics, metrics and stale reads leave a replica packed", async () => {
   const sim = await SimCluster.open({ hosts: 3 }, 3);
   await sim.put(await sim.leader(), "a", "1");
   for (const host of HOSTS) await sim.get(host, "a");

@@ -34,7 +34,7 @@ const COMBINATIONS = Object.entries(FACTS).reduce<object[]>(
   [{}],
 ) as Facts[];
 
-test("each combination of shortages has its answer", async (t) => {
+test("each combination of shortages gives the answer in refusals.txt", async (t) => {
   let runs = 0;
   const Box = defineObject("box", {
     initial: () => ({ count: 0 }),

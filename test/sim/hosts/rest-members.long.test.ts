@@ -46,7 +46,7 @@ test("a member on a host that shares no other shard catches up at any start, wit
   }
 });
 
-test("so does one on a host that shares others, with quiesce on or off", async () => {
+test("a member on a host that shares other shards also catches up, with quiesce on or off", async () => {
   for (const quiesce of [true, false]) {
     const cluster = await withAbsentLearner((it) => it.startKv(3, { quiesce }, 2));
     await cluster.world.run(50 * ELECTION_MS);

@@ -6,7 +6,7 @@ import { seededRun } from "./seeded-run.js";
 
 const SEEDS = volume(GATE_SEEDS.hosts, 20);
 
-test(`${SEEDS} seeded clusters keep every promise and converge`, async () => {
+test(`${SEEDS} seeded clusters satisfy every invariant and converge`, async () => {
   let acknowledged = 0;
   let reads = 0;
   for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {

@@ -35,7 +35,7 @@ async function started(config: Partial<ReplicaConfig> = {}, options: SimClusterO
   return { cluster, world: cluster.world, leader, follower: (leader + 1) % 2, sick, info, write, load };
 }
 
-test("a leader whose update hangs hands over within 4 s, and ends the calls of remote clients only", async () => {
+test("a leader whose update hangs transfers leadership within 4 s, and ends the calls of remote clients only", async () => {
   const { cluster, world, leader, sick, info, write } = await started();
   const host = cluster.host(leader);
   const watch = host.watch(SHARD, encodeKvQuery({ op: "get", key: kvBytes("a") }))[Symbol.asyncIterator]();
@@ -108,7 +108,7 @@ test("a follower whose log hangs is stalled, and cannot be helped by a restart",
   assert.deepEqual([info(follower).trouble?.kind, info(follower).trouble?.canRestart], ["stalled", false]);
 });
 
-test("a snapshot that waits for a hanging update does not excuse it", async () => {
+test("a leader with a hanging update counts as stalled even while a snapshot waits for that update", async () => {
   const { cluster, world, leader, sick, info, write } = await started();
   sick.updateMs = HANGS;
   write(leader);
@@ -147,7 +147,7 @@ test("a long command that ends a little later on the leader is no stall", async 
   await cluster.close();
 });
 
-test("a slow leader hands over, stays slow while entries come, and is well again when it is quick", async () => {
+test("a slow leader transfers leadership, stays slow while entries come, and is healthy again once it is fast", async () => {
   const { cluster, leader, sick, info, load } = await started();
   sick.updateMs = 300;
   assert.ok((await load(6_000)) < 20);
@@ -188,7 +188,7 @@ test("leadership does not circle if leading is what makes a replica slow", async
   await cluster.close();
 });
 
-test("a follower whose every update takes seconds has a trouble without a pause", async () => {
+test("a follower whose every update takes seconds reports trouble continuously", async () => {
   const { cluster, follower, info, load } = await started();
   cluster.machine(follower).sickness.updateMs = 3_500;
   await load(20_000);
@@ -242,7 +242,7 @@ test("of two voters, the one with a slow disk stays the leader: every commit nee
   assert.deepEqual([cluster.leaderNow(), info(leader).term], [leader, term]);
 });
 
-test("seeded clusters with a sick host serve again, and keep every promise", async () => {
+test("seeded clusters with an unhealthy host serve again, and satisfy every invariant", async () => {
   for (let seed = 1; seed <= 4; seed++) {
     const result = await seededRun({ seed, faults: ["sickHost", "crash", "replaceMember", "snapshot", "badLinks"] });
     assert.deepEqual(result.problems, [], `seed ${seed}\n${result.log.join("\n")}`);

@@ -34,7 +34,7 @@ const CASES = [
 
 for (const { rttMs, electionTicks, roundsMs, least } of CASES) {
   const electionMs = rttMs * electionTicks;
-  test(`rounds of ${roundsMs.join(" and ")} ms beside urgent work change no term, with an election timeout of ${electionMs} ms`, async () => {
+  test(`event loop rounds of ${roundsMs.join(" and ")} ms beside urgent work change no term, with an election timeout of ${electionMs} ms`, async () => {
     const cluster = await SimCluster.open({ rttMs });
     const { world } = cluster;
     for (const shardId of SHARDS) await cluster.startKv(3, { electionTicks, quiesce: shardId === 1 }, shardId);

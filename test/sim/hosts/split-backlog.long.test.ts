@@ -29,7 +29,7 @@ function freeze(shards: SplitShards): Promise<void> {
   return world.until(orderShard(on, 1, { kind: "freeze", replicaId: 1, splitId: 1 }));
 }
 
-test("a shard stays open while another shard does not take its messages, and is sealed once it does", async () => {
+test("a shard stays open while another shard does not accept its messages, and is sealed once it does", async () => {
   const shards = new SplitShards([Box]);
   shards.away.add(ELSEWHERE.shardId);
   await shards.call("a", "tell", [ELSEWHERE.key, 1]);

@@ -24,7 +24,7 @@ function event(time: number, line: Partial<TraceLine>, changes: Record<number, s
   };
 }
 
-test("arrows, losses, texts, partitions and idle heartbeats", () => {
+test("the diagram draws arrows, losses, labels, partitions and idle heartbeats", () => {
   const events = [
     event(1, { nodeId: 2, message: heartbeat }),
     event(5, { nodeId: 2, message: { ...vote, from: 1, to: 2 } }, { 2: "follower t4" }),

@@ -9,13 +9,13 @@ import type { World } from "./model.js";
 import { EventKind } from "./queue.js";
 import { runSeed } from "./simulate.js";
 
-test("the limit holds for each instant, not for the run", () => {
+test("the event limit applies to each instant, not to the whole run", () => {
   const instant = new Instant();
   for (const nowMs of [0, 0.5]) for (let i = 0; i < EVENTS_AT_ONCE_MAX; i++) instant.count(nowMs);
   assert.throws(() => instant.count(0.5), /time stands still at 0\.5 ms/);
 });
 
-test("a seed of the core's simulator fails if its time stands still", async () => {
+test("a seed of the core's simulator fails if its virtual time stops advancing", async () => {
   const observe = (world: World) => {
     const spin = (): void => world.after(0, EventKind.Timer, undefined, spin);
     world.after(7, EventKind.Timer, undefined, spin);
@@ -25,7 +25,7 @@ test("a seed of the core's simulator fails if its time stands still", async () =
   assert.match(result.why, /time stands still at 7 ms/);
 });
 
-test("a world of hosts fails if its time stands still", async () => {
+test("a world of hosts fails if its virtual time stops advancing", async () => {
   const world = new VirtualWorld(1);
   const { timers } = world.hostEnv(silentLogger).env;
   const spin = (): void => void timers.after(0, spin);

@@ -84,7 +84,7 @@ test("a recorded failure has everything that is needed to repeat it", async () =
   }
 });
 
-test("calm options have no faults, and overrides are checked", async () => {
+test("the baseline options have no faults, and overrides are checked", async () => {
   const result = await runSeed({ seed: 5, steps: 500, createCore: planted, overrides: calmOptions(5, 500) });
   assert.equal(result.coverage.crashes, 0);
   assert.deepEqual(activeOptions(calmOptions(5, 500)), {});

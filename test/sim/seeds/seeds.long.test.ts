@@ -34,7 +34,7 @@ test("the command repeats exactly what ran", () => {
   );
 });
 
-test("the log as a diagram: texts at their machine, requests as arrows, other events across", () => {
+test("the log diagram shows lines at their machine, requests as arrows, and other events across all columns", () => {
   const log = [
     "10.4 crash 1",
     "11.2 host 1 is dead",

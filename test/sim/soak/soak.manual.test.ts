@@ -14,7 +14,7 @@ import { Soak } from "./plan.js";
 
 const never = new AbortController().signal;
 
-test("every kind of work comes first once and then gets its share of the time", () => {
+test("every kind of work runs once at the start and then gets its share of the time", () => {
   const soak = new Soak(1000, WEIGHTS, SIZES);
   const takesMs: Record<JobName, number> = { core: 20_000, hosts: 4_000, long: 3_000, twice: 2_000, canary: 5_000 };
   const usedMs = new Map<JobName, number>();
@@ -36,7 +36,7 @@ test("every kind of work comes first once and then gets its share of the time", 
   assert.equal(Math.min(...seeds), 1000);
 });
 
-test("failures of pieces are those of the soak, its seeds those of the core", () => {
+test("a soak collects the failures of its pieces, and counts only the core's seeds", () => {
   const soak = new Soak(1, WEIGHTS, SIZES);
   const failure = { job: "core", seed: 7, steps: 3000, why: "R1" } as const;
   const piece: Piece = { done: 400, steps: 1_200_000, failures: [failure] };
@@ -48,7 +48,7 @@ test("failures of pieces are those of the soak, its seeds those of the core", ()
   assert.deepEqual([seeds, steps, runs.core, runs.canary], [400, 1_200_000, 400, 1]);
 });
 
-test("each kind of work runs and finds nothing on sound code", async () => {
+test("each kind of work runs and finds nothing on correct code", async () => {
   for (const [job, count] of [
     ["core", 3],
     ["hosts", 2],

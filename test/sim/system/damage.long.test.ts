@@ -40,7 +40,7 @@ async function begun(given: Partial<SystemOptions>) {
   return { run, system, world: system.world, led: leader() ?? assert.fail(), first, second, ...tools };
 }
 
-test("a damaged leader hands over, is named, and is replaced without a wait", async () => {
+test("a damaged leader transfers leadership, is reported, and is replaced without a wait", async () => {
   const { run, system, world, led, voters, leader, plan, damage, isHealedOf, assertSafe } = await begun({});
   const replicaId = damage(led);
   await world.when("the masters name it", () => stallLines(plan()).length > 0, 5_000);
@@ -71,7 +71,7 @@ test("without a spare host, damaged replicas are rebuilt on their hosts, one at 
   assertSafe();
 });
 
-test("a damaged replica that the quorum needs stays, and goes on voting", async () => {
+test("a damaged replica that the quorum needs stays, and keeps voting", async () => {
   const { run, system, world, led, first, second, leader, membership, damage, assertSafe } = await begun({ hosts: 3 });
   const before = textOf(membership());
   run.kill(second);
@@ -91,7 +91,7 @@ test("with the leader damaged and a follower dead, both are replaced", async () 
   assertSafe();
 });
 
-test("if all replicas are damaged, they serve on, and are named", async () => {
+test("if all replicas are damaged, they keep serving, and are reported", async () => {
   const { system, world, led, voters, membership, plan, shown, read, damage, assertSafe } = await begun({});
   const before = textOf(membership());
   for (const number of voters()) damage(number);
@@ -112,7 +112,7 @@ test("if all replicas are damaged, they serve on, and are named", async () => {
   assertSafe();
 });
 
-test("the only replica of a shard serves on at once", async () => {
+test("a damaged replica that is the only one of its shard resumes serving immediately", async () => {
   const { system, world, led, plan, damage, assertSafe } = await begun({ voters: 1 });
   damage(led, "DL_ERR_LOGDB_CORRUPT");
   await world.when("the masters name it", () => /keeps serving/.test(stallLines(plan()).join()), 5_000);

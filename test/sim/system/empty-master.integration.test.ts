@@ -64,7 +64,7 @@ class Scenario extends SystemRun {
   }
 }
 
-test("it is replaced after downAfter and not while the scheduler is paused; then another master may be lost", async () => {
+test("an empty master is replaced after downAfter and not while the scheduler is paused; then another master may be lost", async () => {
   const run = await Scenario.begun();
   const { system } = run;
   await run.setPaused(true);
@@ -111,7 +111,7 @@ for (const [step, isReached] of Object.entries(STEPS).slice(volume(-1, 0))) {
   });
 }
 
-test("the new master crashes before it has its vote, and goes on with its disk", async () => {
+test("the new master crashes before it has its vote, and continues with its disk", async () => {
   const run = await Scenario.begun();
   const number = run.loseLeader();
   const hasEntries = () =>

@@ -84,7 +84,7 @@ test("a repair that does not fit waits and says so, and finishes when a host joi
   assertSafe();
 });
 
-test("balancing brings a small heap only what keeps it below the warning", async () => {
+test("balancing moves shards to a small heap only while it stays below the warning level", async () => {
   const { world, restart, countOf, assertSafe } = await nearlyFull(true);
   // One replica would take it to 75 %, which a repair may do.
   restart(SPARE, 315 * KB);
@@ -95,7 +95,7 @@ test("balancing brings a small heap only what keeps it below the warning", async
   assertSafe();
 });
 
-test("with unequal heaps and shards, no fault or order leads the masters to overfill a host", async () => {
+test("with unequal heaps and shards, no fault or admin request leads the masters to overfill a host", async () => {
   const faults = ["longCrash", "lostDisk", "drain", "resize", "move", "planner", "killLeaderAtStep", "badBus"] as const;
   let changes = 0;
   for (let seed = 1; seed <= volume(2, 8); seed++) {

@@ -15,7 +15,7 @@ function createRun(given: Partial<SystemOptions>) {
   return { run, system, world: system.world, view: () => system.leader()?.master.loop.view() };
 }
 
-test("a host that dies while many hosts fail alike is down after downAfter", async () => {
+test("a host that dies while many hosts fail in the same way is down after downAfter", async () => {
   const { run, system, world, view } = createRun({ hosts: 4, shards: 4 });
   await run.begin();
   // Otherwise the first host could lose its replicas before the second one is known to fail too.

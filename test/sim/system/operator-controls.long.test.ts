@@ -101,7 +101,7 @@ test("the next leading master continues the moves of a planner module", async ()
   await run.calm();
 });
 
-test("a module that throws, answers nonsense or hangs is one event, plan says why, and repairs go on", async () => {
+test("a module that throws, answers nonsense or hangs is one event, plan says why, and repairs continue", async () => {
   const run = await Scenario.begun({}, CHOSEN);
   const { system } = run;
   system.planner = async () => [{ shardId: 1, voters: [] }];
@@ -139,7 +139,7 @@ test("a master without the module says so while it leads", async () => {
   await run.calm();
 });
 
-test("a non-voting member stands in for a lost voter", async () => {
+test("a non-voting member replaces a lost voter", async () => {
   const run = await Scenario.begun({}, { nonVoters: 1 });
   const [standIn = 0] = run.ledger.newest(1)?.nonVotings.keys() ?? [];
   run.kill(run.system.numberOf(run.leaderOf()));
@@ -150,7 +150,7 @@ test("a non-voting member stands in for a lost voter", async () => {
   await run.calm();
 });
 
-test("a change of many shards keeps the limit of copies that an earlier master has set", async () => {
+test("a change of many shards keeps the limit on concurrent replica additions that an earlier master has set", async () => {
   const run = await Scenario.begun({ shards: 3 });
   await run.system.world.until(adminOf(run.system)(MASTER_SERVICE.setLimits, { limits: { copies: 1 } }));
   await run.changeAll({ voters: 5 });
@@ -162,7 +162,7 @@ test("a change of many shards keeps the limit of copies that an earlier master h
   await run.calm();
 });
 
-test("a change of many shards changes none if one of them has no room for it", async () => {
+test("a change of many shards changes none if one of them has no capacity for it", async () => {
   const run = await Scenario.begun({ hosts: 4, shards: 2 });
   const { system } = run;
   await system.world.until(adminOf(system)(MASTER_SERVICE.updateShard, { shardId: 2, fields: ["voters"], voters: 4 }));

@@ -12,7 +12,7 @@ import { SystemRun, systemRun } from "./seeded-run.js";
 
 const SHARD = 1;
 
-test("V11: shards with a sound quorum come to strength beside faults that stay", async () => {
+test("V11: shards with a healthy quorum become fully replicated despite permanent faults", async () => {
   let [promised, shards] = [0, 0];
   for (const seed of seedsOf(3, 40)) {
     const { problem, lasting, log } = await systemRun(seed + 2, { isLasting: true, events: LASTING_EVENTS });
@@ -24,12 +24,12 @@ test("V11: shards with a sound quorum come to strength beside faults that stay",
   assert.ok(promised > shards / 2, `${promised} of ${shards} shards`);
 });
 
-test("V11: a repair leaves a failing target for the host of the wiped voter", async () => {
+test("V11: a repair abandons a failing target for the host of the wiped voter", async () => {
   const { problem } = await systemRun(71_000_515, { isLasting: true, events: LASTING_EVENTS });
   assert.equal(problem, "");
 });
 
-test("M7: a host that is cut off does not make its targets failing before its isolation is known", async () => {
+test("M7: a host that is cut off does not get its targets marked as failing before its isolation is known", async () => {
   assert.equal((await systemRun(72_000_411, { events: 10_000 })).problem, "");
 });
 
@@ -51,7 +51,7 @@ async function begun(given: Partial<SystemOptions>) {
 }
 
 for (const fault of [{ kind: "noSubscription" }, { kind: "flappingBus", wellMs: 2_000, illMs: 2_000 }] as const) {
-  test(`a leading master with the fault ${fault.kind} hands over, and a dead host is replaced`, async () => {
+  test(`a leading master with the fault ${fault.kind} transfers leadership, and a dead host is replaced`, async () => {
     const { system, follower, last } = await begun({ hosts: 4 });
     const master = system.leader()?.number ?? assert.fail();
     await last([follower, { kind: "dead" }], [master, fault]);
@@ -76,7 +76,7 @@ test("a voter that has stopped on a host without the bus is replaced", async () 
 });
 
 for (const fault of [{ kind: "thinLine", bytesPerSecond: 2_000 }, { kind: "crashesInCopies" }] as const) {
-  test(`a repair leaves a target with the fault ${fault.kind} for a sound one`, async () => {
+  test(`a repair abandons a target with the fault ${fault.kind} for a healthy one`, async () => {
     const { run, system, voters, leader, follower, spares, last } = await begun({ hosts: 5 });
     const [bad = 0, sound = 0] = spares;
     await system.cluster.put(leader, "large", "x".repeat(500_000));

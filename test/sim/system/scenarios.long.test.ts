@@ -31,7 +31,7 @@ function assertSafe(run: SystemRun): void {
   assert.equal(problem, "", log.slice(-40).join("\n"));
 }
 
-test("the broker is down for 12 times Down: nothing changes, then or afterwards (M7)", async () => {
+test("the broker is down for 12 times downAfter: nothing changes, then or afterwards (M7)", async () => {
   const run = await begun({});
   const { system } = run;
   const before = memberships(run);

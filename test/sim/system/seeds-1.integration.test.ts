@@ -9,7 +9,7 @@ import { GATE_SEEDS, volume } from "../../kit/volume.js";
 import { EVENTS, runSystemSeeds } from "./seed-tests.js";
 import { systemRun } from "./seeded-run.js";
 
-test("M1–M9, V1–V7: seeds from 1 on of the whole system", async () => {
+test("M1–M9 and V1–V7 hold in the whole system, from seed 1", async () => {
   await runSystemSeeds(1, volume(GATE_SEEDS.system, 15));
 });
 

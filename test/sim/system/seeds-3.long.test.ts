@@ -5,6 +5,6 @@ import { runSystemSeeds } from "./seed-tests.js";
 
 const FIRST = FIRST_SEED + 50;
 
-test(`M1–M9, V1–V7: seeds from ${FIRST} on of the whole system`, async () => {
+test(`M1–M9 and V1–V7 hold in the whole system, from seed ${FIRST}`, async () => {
   await runSystemSeeds(FIRST, 15);
 });

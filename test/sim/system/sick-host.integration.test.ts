@@ -40,7 +40,7 @@ for (const [kind, updateMs] of [
   ["stalled", HANGS],
   ["slow", 300],
 ] as const) {
-  test(`a leader that is ${kind} is named, replaced after downAfter, and not balanced back`, async () => {
+  test(`a leader that is ${kind} is reported, replaced after downAfter, and not balanced back`, async () => {
     const { run, system, world, led, voters, leader, plan, shown, sickness, write, assertSafe } = await begun({
       balance: true,
     });
@@ -70,7 +70,7 @@ for (const [kind, updateMs] of [
   });
 }
 
-test("a stalled replica that goes on before downAfter stays", async () => {
+test("a stalled replica that resumes before downAfter is not replaced", async () => {
   const { run, world, first, membership, plan, sickness, write, assertSafe } = await begun({});
   const before = textOf(membership());
   sickness(first).updateMs = HANGS;
@@ -82,7 +82,7 @@ test("a stalled replica that goes on before downAfter stays", async () => {
   assertSafe();
 });
 
-test("a command that hangs on all replicas is named, and nothing is moved, replaced or restarted", async () => {
+test("a command that hangs on all replicas is reported, and nothing is moved, replaced or restarted", async () => {
   const { run, world, led, voters, leader, membership, plan, shown, sickness, write, assertSafe } = await begun({});
   const [before, requests] = [textOf(membership()), run.result().requests];
   for (const number of voters()) sickness(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
@@ -95,7 +95,7 @@ test("a command that hangs on all replicas is named, and nothing is moved, repla
   assertSafe();
 });
 
-test("a stalled replica stays while its successor hangs at the same entry", async () => {
+test("a stalled replica stays while its replacement hangs at the same entry", async () => {
   const { system, world, first, voters, membership, sickness, write, assertSafe } = await begun({});
   const before = voters();
   const spare = system.hostMachines.find(({ number }) => !before.includes(number))?.number ?? assert.fail();

@@ -102,7 +102,7 @@ test("hosts that answer only through another one keep their shards available, an
   world.assertSafe();
 });
 
-test("no host is heard, and all answer: restore does not take their shards for lost", async () => {
+test("no host is heard, and all answer: restore does not treat their shards as lost", async () => {
   const world = await World.withSilent([0, 1, 2]);
   const { leading, shardId } = world;
   assert.equal(leading.plan.unavailableShards, 0);

@@ -23,7 +23,7 @@ function assertSafe(run: SystemRun): void {
   assert.equal(run.result().problem, "", run.result().log.slice(-40).join("\n"));
 }
 
-test("M15, M17: nearly full disks get no copy, and shards that refuse writes are named", async () => {
+test("M15, M17: nearly full disks get no new replica, and shards that refuse writes are reported", async () => {
   const tight: HostSize = { ...ROOMY, share: 0.93 };
   const run = await begun([tight, tight, tight, { ...tight, short: "heap", share: 0.87 }], 0);
   const { world, timing } = run.system;

@@ -103,7 +103,7 @@ test("a split does not wait for a voter that has died, and leaves no child witho
   await assertCalm(run);
 });
 
-test("a retired shard can be deleted once it has lost its quorum, and its children go on", async () => {
+test("a retired shard can be deleted once it has lost its quorum, and its children keep working", async () => {
   const run = await begun(2);
   const { system } = run;
   const shardId = await splitUntil(run, "published");
@@ -121,7 +121,7 @@ test("a retired shard can be deleted once it has lost its quorum, and its childr
   await assertCalm(run);
 });
 
-test("M13, V6, V9: seeds of the whole system with splits", async () => {
+test("M13, V6 and V9 hold in seeded runs of the whole system with splits", async () => {
   const count = volume(2, 4);
   let splits = 0;
   // Faults prevent every split in about half of the seeds.

@@ -195,7 +195,7 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
 });
 
-test("a host outside the upgrade window gets no replicas, lets no level rise, and is named with the ways out", async () => {
+test("a host outside the upgrade window gets no replicas, lets no level rise, and is reported with instructions for upgrading", async () => {
   const deployment = await Deployment.begin(["today", "today", "today", "0.3"]);
   assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [2, 0]);
   await assert.rejects(deployment.createShard(4), /with a version that is too old/);
@@ -250,7 +250,7 @@ test("new masters wait for a host before they raise the level, so old hosts can 
   assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
 });
 
-test("after the rise an old host gets no replicas", async () => {
+test("after the level has risen, an old host gets no replicas", async () => {
   const deployment = await Deployment.begin(["today", "today", "today"]);
   await deployment.start(SPARE, "0.4");
   await deployment.run();

@@ -15,7 +15,7 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
   });
 }
 
-test("status names a shard that most clocks have taken ahead", async () => {
+test("status reports a shard whose time is ahead because most clocks were ahead", async () => {
   const clocks = new WrongClocks(1, LAYOUTS["one of three machines"]);
   const { system } = clocks;
   await clocks.begin();
@@ -30,7 +30,7 @@ test("status names a shard that most clocks have taken ahead", async () => {
   assert.match(clocks.problems().join(), /^the time of shard \d+ is 8 h ahead.* about 3 days.*export/);
 });
 
-test("a host goes by its own clock once a master client of the application is answered without a time", async () => {
+test("a host uses its own clock once a master client of the application is answered without a time", async () => {
   const masters = { areAway: true };
   const client = (): IMasterClient => ({
     name: "own",
