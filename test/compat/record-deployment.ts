@@ -4,7 +4,7 @@
  *   node dist/test/compat/record-deployment.js <built checkout or unpacked package> <name of the release>
  *
  * The deployment runs in a temporary directory, at the addresses of places.ts. Each step produces a certain stored
- * form; forms.integration.test.ts checks that all forms are there.
+ * form; stored-forms.integration.test.ts checks that all forms are there.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";

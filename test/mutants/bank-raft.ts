@@ -358,7 +358,7 @@ export const RAFT: readonly Mutant[] = [
     find: "    reads.release(applied);",
     replace: "    reads.release(Number.MAX_SAFE_INTEGER);",
     invariant: "a read is answered when its index is committed, before it is applied (P05)",
-    tests: ["nodehost/api/order-rules.integration.test.ts"],
+    tests: ["nodehost/api/ordering.integration.test.ts"],
   },
   {
     id: "read-released-early",

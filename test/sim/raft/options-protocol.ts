@@ -25,7 +25,7 @@ export interface ProtocolOptions {
    */
   readonly leaseRead: boolean;
   readonly leaseOff: number;
-  /** Interval of the attacks on leases (lease-troubles.ts); 0 = none. */
+  /** Interval of the attacks on leases (lease-faults.ts); 0 = none. */
   readonly leaseTroubleEveryMs: number;
   /** Probability that a lease promise arrives late, by up to an election timeout. */
   readonly leaseLate: number;

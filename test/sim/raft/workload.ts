@@ -6,7 +6,7 @@ import { EntryType } from "../../../shared/raft/block.js";
 import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import { MessageType } from "../../../shared/raft/message.js";
 import type { ConfigChange } from "../../../shared/types/membership.js";
-import { LeaseTroubles } from "./lease-troubles.js";
+import { LeaseTroubles } from "./lease-faults.js";
 import type { SessionOutcome } from "./machine.js";
 import { SHARD_ID, type SimNode, type WorkloadPort, type World } from "./model.js";
 import type { Prng } from "./prng.js";

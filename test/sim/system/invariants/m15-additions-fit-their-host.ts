@@ -7,8 +7,8 @@
 import { LIMITS } from "../../../../shared/limits.js";
 import { HEAP_SHARES } from "../../../../shared/types/heap.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
-import { openCopies, plannedCopies } from "./copies.js";
 import type { Invariant, Sight } from "./invariant.js";
+import { openCopies, plannedCopies } from "./replica-additions.js";
 
 export function m15({ system, fail }: Sight): Invariant {
   const { sizes, heaps, cluster } = system;

@@ -9,8 +9,8 @@ import { PlanContext } from "../../../../master/plan/context.js";
 import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId } from "../../../../shared/types/ids.js";
 import { membersOf } from "../../../../shared/types/membership.js";
-import { openCopies, type PlannedCopy, plannedCopies } from "./copies.js";
 import type { Invariant, Sight } from "./invariant.js";
+import { openCopies, type PlannedCopy, plannedCopies } from "./replica-additions.js";
 
 /** A host that reports less than this share of its disk and heap has room for every shard of a run. */
 const AMPLE_SHARE = 0.5;
