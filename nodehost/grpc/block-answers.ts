@@ -1,6 +1,7 @@
 /**
- * Collects the answers to one block of calls (shared/objects/call-block.ts) for its stream. Those of one turn leave
- * packed. An error or a large answer leaves alone, as that of a single call would. No call waits for another one.
+ * Collects the answers to one block of calls (shared/objects/call-block.ts) for its stream. The answers of one event
+ * loop turn are packed and sent together. An error or a large answer is sent separately, like the answer to a single
+ * call. No call waits for another one.
  *
  * Invariant: the memory of the block counts until its last call is answered, and that of an answer until it is sent.
  */
@@ -13,7 +14,7 @@ import type { AnswerSent } from "../../shared/wire/calls.js";
 
 /** The stream on which a block has arrived. */
 export interface BlockStream {
-  /** Queues an answer that ends this many calls. */
+  /** Queues an answer that completes `calls` calls. */
   queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
   /** The block has packed an answer. The stream calls its `flush` before it queues or sends any other. */
   onPacked(block: BlockAnswers): void;

@@ -59,7 +59,9 @@ export interface GrpcServiceOptions {
 export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
-  /** Serves a call stream from this process. Undefined with a guard, because only a connection shows who calls. */
+  /**
+   * Serves a call stream from this process. Undefined with a guard, because only a connection identifies the caller.
+   */
   readonly serveLocal: ((stream: CallsDuplex) => void) | undefined;
   close(): Promise<void>;
 }
@@ -349,8 +351,8 @@ function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
 }
 
 /**
- * Returns a function for the deployment of a host. That is 0 while it has the default id and has had no replica, because
- * it may still adopt the id of its masters.
+ * Returns a function that gives the host's deployment id. The result is 0 while the host has the default id and has had
+ * no replica, because it may still adopt the id of its masters.
  */
 function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => number {
   let hasJoined = false;
@@ -362,8 +364,8 @@ function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => 
 }
 
 /**
- * Refuses calls that are meant for another deployment. A reinstalled machine can found one at the address of a former
- * host, with the same shard ids, and without certificates nothing else tells the two apart.
+ * Refuses calls that are meant for another deployment. A reinstalled machine can found a new deployment at the address
+ * of a former host, with the same shard ids, and without certificates nothing else tells the two apart.
  */
 function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
   return (_method, call) => {

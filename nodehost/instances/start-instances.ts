@@ -21,7 +21,7 @@ export interface InstancesOptions {
    * returns something with a method `close`, usually the NodeHost that `instance.openHost` opens.
    */
   readonly module: URL;
-  /** Number of instances, at least 1. "auto" (default): one for each core, one fewer from three cores on. */
+  /** Number of instances, at least 1. "auto" (default): one for each core, or one fewer with three or more cores. */
   readonly count?: number | "auto";
   /** Logs restarts. Default: no log. Errors of `start` go to stderr. */
   readonly logger?: Logger;
