@@ -108,8 +108,7 @@ export class HostCapacity {
     const gauge = this.#accountOf(hostId, resource)?.gauge;
     if (gauge === undefined) return false;
     return (
-      gauge.usedBytes - freedBytes > resource.bytesAt(mark, gauge, -freedBytes) ||
-      (gauge.isDiskFull && freedBytes === 0)
+      gauge.usedBytes - freedBytes > resource.bytesAt(mark, gauge, -freedBytes) || (gauge.isFull && freedBytes === 0)
     );
   }
 
@@ -153,5 +152,5 @@ function fits({ resource, gauge, assumedBytes }: Account, mark: Mark, need: Need
   const isWithin = (at: Mark, bytes: number): boolean =>
     gauge.usedBytes + assumedBytes + bytes <= resource.bytesAt(at, gauge, assumedBytes + bytes);
   if (!isWithin(mark, others.restBytes + need.restBytes)) return false;
-  return mark === "order" || (!gauge.isDiskFull && isWithin("repair", others.peakBytes + need.peakBytes));
+  return mark === "order" || (!gauge.isFull && isWithin("repair", others.peakBytes + need.peakBytes));
 }

@@ -36,7 +36,7 @@ export interface GroupRule {
   readonly filters: readonly HostFilter[];
 }
 
-type BalanceResult = "on" | "off" | "planner";
+type BalanceRule = "on" | "off" | "planner";
 
 export interface PlacementRules {
   readonly vary: readonly VaryRule[];
@@ -48,7 +48,7 @@ export interface PlacementRules {
   /** Undefined: every voter may lead. */
   readonly leader: readonly HostFilter[] | undefined;
   /** "on" without a rule `balance`. */
-  readonly balance: BalanceResult;
+  readonly balance: BalanceRule;
 }
 
 const GROUP = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
@@ -69,7 +69,7 @@ export function parseRules(texts: readonly string[]): Parsed {
     groups: [] as GroupRule[],
     cover: [] as (readonly HostFilter[])[],
     leader: undefined as readonly HostFilter[] | undefined,
-    balance: "on" as BalanceResult,
+    balance: "on" as BalanceRule,
   };
   const problems: string[] = [];
   for (const text of texts) {
@@ -86,7 +86,7 @@ interface Building {
   groups: GroupRule[];
   cover: (readonly HostFilter[])[];
   leader: readonly HostFilter[] | undefined;
-  balance: BalanceResult;
+  balance: BalanceRule;
 }
 
 function parseRule(text: string, into: Building): string | undefined {

@@ -28,7 +28,7 @@ export interface Gauge {
   /** Freed by any replica that leaves, beside its own size. */
   readonly overheadBytes: number;
   /** The host refuses writes. */
-  readonly isDiskFull: boolean;
+  readonly isFull: boolean;
   /** For operators; empty = none. */
   readonly warning: string;
 }
@@ -58,12 +58,12 @@ const LOG_BYTES_MAX = 2 ** 30;
 function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge | undefined {
   if (sizeBytes === 0) return undefined;
   const [usedBytes, limitBytes] = [sizeBytes - freeBytes, Math.max(1, sizeBytes - keptFreeBytes(sizeBytes))];
-  const { diskFull: isDiskFull, diskUsedBytes, replicas } = load;
+  const { diskFull: isFull, diskUsedBytes, replicas } = load;
   const isHigh = usedBytes > DISK_SHARES.relief * limitBytes;
   const high = isHigh ? `disk nearly full: ${Math.floor((100 * freeBytes) / sizeBytes)} % free` : "";
-  const warning = isDiskFull ? "disk full: only its reserve is left" : freeBytes === 0 ? "disk full" : high;
+  const warning = isFull ? "disk full: only its reserve is left" : freeBytes === 0 ? "disk full" : high;
   const overheadBytes = diskUsedBytes / Math.max(1, replicas);
-  return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isDiskFull, warning };
+  return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isFull, warning };
 }
 
 export const DISK: Resource = {
@@ -98,17 +98,12 @@ const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
 export const HEAP: Resource = {
   name: "heap",
-  gaugeOf({
-    heapLiveBytes: usedBytes = 0,
-    heapLimitBytes: limitBytes = 0,
-    heapDataBytes,
-    heapFull: isDiskFull = false,
-  }) {
+  gaugeOf({ heapLiveBytes: usedBytes = 0, heapLimitBytes: limitBytes = 0, heapDataBytes, heapFull: isFull = false }) {
     if (limitBytes === 0) return undefined;
     const used = (): string => heapText(usedBytes, limitBytes);
     const high = usedBytes >= nearlyFull * limitBytes ? `heap nearly full (${used()})` : "";
-    const warning = isDiskFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
-    return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isDiskFull, warning };
+    const warning = isFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
+    return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
     // A host whose heap is mostly its application's refuses no writes, so only the end of its process is to be feared.

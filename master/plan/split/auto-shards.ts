@@ -65,8 +65,8 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
   const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
   const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
   if (wish === undefined) return undefined;
-  const isDiskFull = parts.length >= SHARDS_MAX;
-  const obstacle: SplitObstacle | undefined = isDiskFull
+  const isAtShardLimit = parts.length >= SHARDS_MAX;
+  const obstacle: SplitObstacle | undefined = isAtShardLimit
     ? { kind: "shardsMax", max: SHARDS_MAX }
     : (wish.obstacle ?? whyNotNow(ctx));
   const { part, toward, reason } = wish;
