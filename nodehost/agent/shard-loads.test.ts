@@ -12,6 +12,7 @@ function rig(onDisk = false) {
   const rsm = { enqueuedBytes: 0, queries: 0, onDisk };
   const newest: { meta: MeteredReplica["snapshotter"]["newest"] } = { meta: undefined };
   const snapshotter = {
+    logBytes: 0,
     get newest() {
       return newest.meta;
     },
@@ -33,7 +34,7 @@ function rig(onDisk = false) {
     await loads.measure();
     return loads.of(7);
   };
-  return { now, raft, rsm, replica, sizes, loads, window };
+  return { now, raft, rsm, replica, newest, sizes, loads, window };
 }
 
 const NO_RATES = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0 };
@@ -122,4 +123,20 @@ test("a new leader of a shard on disk reports its size as soon as it has read it
   now.ms += 1_000;
   await loads.measure();
   assert.equal(loads.of(7)?.sizeBytes, 9_000);
+});
+
+test("the log that a new replica needs is reported from 128 KiB on, unless a current snapshot is sent instead", async () => {
+  for (const onDisk of [false, true]) {
+    const { replica, newest, window } = rig(onDisk);
+    const reported = async (logBytes: number): Promise<number | undefined> => {
+      replica.snapshotter.logBytes = logBytes;
+      return (await window(0))?.logBytes;
+    };
+    assert.deepEqual(
+      [await reported(100_000), await reported(2_000_000), await reported(2_100_000)],
+      [undefined, 2e6, 2e6],
+    );
+    newest.meta = { sizeBytes: 1 } as typeof newest.meta;
+    assert.equal(await reported(4_000_000), onDisk ? undefined : 4e6);
+  }
 });

@@ -27,6 +27,7 @@ const NOTICEABLE = {
   items: 1_000,
   workBytes: 1_000_000,
   copiedBytes: 100_000,
+  logBytes: 128 * 1024,
 };
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
@@ -36,7 +37,7 @@ const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
   readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
-  readonly snapshotter: Pick<Replica["snapshotter"], "newest">;
+  readonly snapshotter: Pick<Replica["snapshotter"], "newest" | "logBytes">;
 };
 
 interface ObjectEstimates {
@@ -106,12 +107,14 @@ export class ShardLoads {
     const seconds = Math.max(1, nowMs - was.sinceMs) / 1_000;
     const { heap } = this.#options;
     const heapBytes = isLeader ? heap.bytesOf(replica.shardId) : 0;
+    const logBytes = isLeader ? logBytesOf(replica) : 0;
     const load = {
       writesPerSecond: Math.round((counts.writes - was.writes) / seconds),
       readsPerSecond: Math.round((counts.reads - was.reads) / seconds),
       bytesPerSecond: Math.round((counts.bytes - was.bytes) / seconds),
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
       ...(heapBytes > 0 && { heapBytes }),
+      ...(logBytes > NOTICEABLE.logBytes && { logBytes }),
       ...(isLeader && estimatesOf(replica)?.[SPLIT_LOAD]?.()),
     };
     const reported = known?.load;
@@ -131,6 +134,11 @@ export class ShardLoads {
     if (bytes !== undefined) return bytes;
     return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
   }
+}
+
+/** The snapshot that an on-disk state machine sends is its current state, so no log follows it. */
+function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
+  return rsm.onDisk && snapshotter.newest !== undefined ? 0 : snapshotter.logBytes;
 }
 
 /** Undefined unless the replica holds objects. */

@@ -134,6 +134,8 @@ export interface ShardLoad {
   readonly workBytes?: number;
   /** The part of `workBytes` that a split gives to both new shards. */
   readonly copiedBytes?: number;
+  /** Size of the log entries that a new replica needs after the snapshot. Absent up to 128 KiB, and before version 0.9. */
+  readonly logBytes?: number;
 }
 
 /**

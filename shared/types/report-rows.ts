@@ -64,7 +64,8 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
       was?.heapBytes === load?.heapBytes &&
       was?.items === load?.items &&
       was?.workBytes === load?.workBytes &&
-      was?.copiedBytes === load?.copiedBytes)
+      was?.copiedBytes === load?.copiedBytes &&
+      was?.logBytes === load?.logBytes)
   );
 }
 

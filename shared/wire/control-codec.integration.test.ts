@@ -113,6 +113,7 @@ const load = fc.record({
   items: positive,
   workBytes: positive,
   copiedBytes: positive,
+  logBytes: positive,
 });
 const writeRefusal = fc.record({
   accepts: fc.constantFrom("deletions" as const, "nothing" as const),

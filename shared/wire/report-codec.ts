@@ -372,6 +372,7 @@ export function shardLoadFromWire(m: drumline.v1.ShardLoad.$Properties): ShardLo
     ...(m.items ? { items: uint(m.items, "items") } : {}),
     ...(m.workBytes ? { workBytes: uint(m.workBytes, "workBytes") } : {}),
     ...(m.copiedBytes ? { copiedBytes: uint(m.copiedBytes, "copiedBytes") } : {}),
+    ...(m.logBytes ? { logBytes: uint(m.logBytes, "logBytes") } : {}),
   };
 }
 

@@ -2,7 +2,8 @@
  * How much of the copy limits one operation uses. Repairing a small shard is mostly waiting for reports and commits, so
  * counting it like a large one would leave the hosts idle.
  *
- * Invariant: a weight of 1 stands for at most `LARGE_BYTES` of small shards, so the limits also bound the bytes in flight.
+ * Invariant: a weight of 1 stands for about `LARGE_BYTES` of small shards (at most twice that, if their snapshots and
+ * their logs are equally large), so the limits also bound the bytes in flight.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../../db/index.js";
@@ -22,10 +23,11 @@ function hasDefaultCopyLimits({ repairsMax, repairsPerHostMax }: MasterLimits): 
 export function transferWeight({ db, reports }: PlanView, shardId: ShardId): number {
   const leader = hasDefaultCopyLimits(db.limits) ? reports.lastLeaderOf(shardId)?.info : undefined;
   if (leader === undefined) return 1;
-  const { sizeBytes = 0, heapBytes = 0, workBytes = 0 } = leader.load ?? {};
+  const { sizeBytes = 0, heapBytes = 0, workBytes = 0, logBytes = 0 } = leader.load ?? {};
   // Only shards of objects always know their size. For the others, 0 means that it has not been measured yet.
   if (sizeBytes === 0 && leader.split === undefined) return 1;
-  // The size may be that of an old snapshot, while the heap shows what has been written since.
-  const share = Math.max(1, sizeBytes + workBytes, heapBytes) / LARGE_BYTES;
+  // The size may be that of an old snapshot, while the heap shows what has been written since. A tiny state can
+  // also have megabytes of log, for example a counter that is incremented often.
+  const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_BYTES;
   return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_SLOT) / SMALL_SHARDS_PER_SLOT);
 }

@@ -41,6 +41,8 @@ export class Snapshotter {
   /** The applied index and the machine's `REPLAY_BYTES` when the last snapshot was begun or restored. */
   #markIndex: Index;
   #markBytes = 0;
+  /** The `enqueuedBytes` of the state machine at the same moment. */
+  #markEnqueuedBytes = 0;
   /** The `REPLAY_BYTES` at which the log is next compared with the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /** Set when the log is first read. A reader's lag is a number of entries, so the rules by size then stay off. */
@@ -61,6 +63,11 @@ export class Snapshotter {
 
   get newest(): SnapshotMeta | undefined {
     return this.#newest;
+  }
+
+  /** Size of the entries that were applied since the last snapshot. A new member needs them, too. */
+  get logBytes(): number {
+    return this.#replica.rsm.enqueuedBytes - this.#markEnqueuedBytes;
   }
 
   /** Resolves when the removals of older snapshots that have begun are done. Never rejects. */
@@ -128,6 +135,7 @@ export class Snapshotter {
     const [bytes, index] = [this.#replayBytes, this.#replica.rsm.applied];
     const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
     this.#markBytes = bytes;
+    this.#markEnqueuedBytes = this.#replica.rsm.enqueuedBytes;
     this.#markIndex = index;
     return entryBytes;
   }
