@@ -2,6 +2,8 @@
  * Derives operator events from applied commands. This happens when a command is applied, so that all masters have the
  * same events.
  */
+
+import { counted } from "../../shared/text/count.js";
 import type { Command } from "./commands.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
@@ -9,6 +11,7 @@ import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
 import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
+import { supports } from "./state/supports.js";
 import type { HostRecord, Operation, Severity } from "./state/types.js";
 
 export interface NewEvent {
@@ -25,6 +28,8 @@ export interface Before {
   readonly operation: Operation | undefined;
   /** The keyspace that the command creates exists already. */
   readonly hadKeyspace: boolean;
+  /** Formats a count. Below feature level 9 it writes "1 voters", because all masters must store the same text. */
+  readonly count: (count: number, noun: string) => string;
 }
 
 export function before(state: MasterState, command: Command): Before {
@@ -34,11 +39,15 @@ export function before(state: MasterState, command: Command): Before {
   const ends = command.kind === "finishOperation" || command.kind === "cancelOperation";
   const operation = ends ? state.operations.get(command.operationId) : undefined;
   const hadKeyspace = command.kind === "createKeyspace" && state.keyspaces.has(command.spec.name);
-  return { host, operation, hadKeyspace };
+  return { host, operation, hadKeyspace, count: supports(state, "commandsOf09") ? counted : alwaysPlural };
+}
+
+function alwaysPlural(count: number, noun: string): string {
+  return `${count} ${noun}s`;
 }
 
 export function eventOf(command: Command, result: CommandResult, was: Before): NewEvent | undefined {
-  if (isRestoredKeyspaceCommand(command)) return copyEvent(command, result);
+  if (isRestoredKeyspaceCommand(command)) return restoredKeyspaceEvent(command, result, was);
   switch (command.kind) {
     case "registerHost":
       return hostEvent(command, was.host);
@@ -54,7 +63,7 @@ export function eventOf(command: Command, result: CommandResult, was: Before): N
       return event(command.atMs, "info", "host.draining", { subject: command.hostId, text });
     }
     case "createShard": {
-      const text = `${command.spec.app}, ${command.spec.voters} voters`;
+      const text = `${command.spec.app}, ${was.count(command.spec.voters, "voter")}`;
       return event(command.atMs, "info", "shard.created", { subject: `shard:${result.id}`, text });
     }
     case "tombstoneShard":
@@ -98,15 +107,15 @@ export function eventOf(command: Command, result: CommandResult, was: Before): N
       return event(command.atMs, "warning", "shard.released", { subject: `shard:${command.shardId}`, text });
     }
     default:
-      if (isKeyspaceCommand(command)) return was.hadKeyspace ? undefined : keyspaceEvent(command, result);
+      if (isKeyspaceCommand(command)) return was.hadKeyspace ? undefined : keyspaceEvent(command, result, was);
       return isOperatorCommand(command) ? operatorEvent(command) : undefined;
   }
 }
 
-function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult): NewEvent | undefined {
+function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: Before): NewEvent | undefined {
   switch (c.kind) {
     case "createKeyspace": {
-      const text = `keyspace ${c.spec.name}: ${c.shardIds.length} shards of ${c.spec.app}`;
+      const text = `keyspace ${c.spec.name}: ${count(c.shardIds.length, "shard")} of ${c.spec.app}`;
       return event(c.atMs, "info", "keyspace.created", { subject: "", text });
     }
     case "createKeyspaceShard": {
@@ -142,9 +151,14 @@ export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | unde
   return tell("shard.split", ` in keyspace ${split.keyspace}: ${halves.join(", ")}`);
 }
 
-function copyEvent(c: RestoredKeyspaceCommand, { id }: CommandResult): NewEvent | undefined {
+function restoredKeyspaceEvent(
+  c: RestoredKeyspaceCommand,
+  { id }: CommandResult,
+  { count }: Before,
+): NewEvent | undefined {
   const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
-  if (c.kind === "createCopy") return tell("copy.begun", `${c.spec.name}: ${c.places.length} shards from ${c.source}`);
+  if (c.kind === "createCopy")
+    return tell("copy.begun", `${c.spec.name}: ${count(c.places.length, "shard")} from ${c.source}`);
   if (c.kind === "finishCopy") return id === 0 ? undefined : tell("copy.restored", c.reason);
   return tell("copy.promoted", `${c.keyspace} is keyspace ${c.name}: ${c.reason}`);
 }

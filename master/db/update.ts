@@ -4,8 +4,8 @@
  * on randomness or on insertion order, so all masters reach the same state.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { LIMITS } from "../../shared/limits.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
+import { withEvent } from "./event-retention.js";
 import { before, eventOf, splitEvent } from "./events.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
@@ -140,7 +140,7 @@ function appendEvent(state: MasterState, c: Extract<Command, { readonly kind: "a
   const sequence = state.nextEventSequence;
   const event = { sequence, atMs, severity, kind: clip(c.event), subject: clip(c.subject), text: clip(c.text) };
   state.nextEventSequence += 1;
-  state.events = [...state.events.slice(1 - LIMITS.eventRingEntriesMax), event];
+  state.events = withEvent(state, event);
   return ok(sequence);
 }
 

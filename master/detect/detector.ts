@@ -354,8 +354,10 @@ export class FailureDetector {
 
   #updateZones(active: readonly ActiveHost[]): void {
     const zones = new Map<string, MachineTally>();
-    for (const { registered, isSilent } of active) {
+    for (const { host, registered, isSilent } of active) {
       if (registered.zone === "" || registered.acknowledged) continue;
+      // Otherwise a host that was replaced long ago would make the next failure in its zone look like a zone outage.
+      if (registered.empty === true && (isSilent || !host.heard)) continue;
       const tally = zones.get(registered.zone) ?? new MachineTally();
       tally.add(registered.machine, isSilent);
       zones.set(registered.zone, tally);
@@ -410,13 +412,13 @@ export class FailureDetector {
 
   /**
    * Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this, unless
-   * it has no members and its successor reports from its address.
+   * it has no members, and has long been silent or another host reports from its address.
    */
   #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
       const { registered } = host;
       if (registered === undefined || registered.removed || this.#hasReported(host)) continue;
-      if (registered.empty !== true || !taken.has(registered.raftAddress)) return false;
+      if (registered.empty !== true || !(host.longSilent || taken.has(registered.raftAddress))) return false;
     }
     return true;
   }

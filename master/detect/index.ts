@@ -1,4 +1,5 @@
 /** Public interface of master/detect: which hosts are alive, what they reported, and whether the master may act. */
+export { announcedSilences, eventKindOf } from "./announced-silence.js";
 export { CurrentReports } from "./current.js";
 export { type ClockStep, DeploymentClock, STEP_WAIT_MS } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";

@@ -4,7 +4,7 @@
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command, Severity } from "../db/index.js";
-import { HOST_STATES, type HostState, type Mode } from "../detect/index.js";
+import { announcedSilences, eventKindOf, HOST_STATES, type HostState, type Mode } from "../detect/index.js";
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 
@@ -76,17 +76,21 @@ export class EventDetector {
     ];
   }
 
-  #hostNews({ detector, wallClockMs: atMs }: PlanView): Command[] {
+  /** A silence is announced once, also if a new leading master or a reconnect to NATS starts the host's timeout again. */
+  #hostNews({ db, detector, wallClockMs: atMs }: PlanView): Command[] {
+    if (this.#hosts.size === 0) {
+      for (const [hostId, { state }] of announcedSilences(db.events)) this.#hosts.set(hostId, state);
+    }
     const news: Command[] = [];
     for (const { hostId, state, reason } of detector.hosts.values()) {
       const was = this.#hosts.get(hostId);
+      if ((was === "Disconnected" || was === "Down") && (state === "Unknown" || state === "Disconnected")) continue;
       this.#hosts.set(hostId, state);
-      if (was === undefined || was === state || !(HOST_STATES[state].raisesEvent || HOST_STATES[was].raisesEvent))
-        continue;
+      if (was === undefined || was === state) continue;
+      if (!HOST_STATES[state].raisesEvent && !HOST_STATES[was].raisesEvent) continue;
       const severity = HOST_STATES[state].raisesEvent ? "warning" : "info";
       const text = reason === "" ? `was ${was}` : `was ${was}: ${reason}`;
-      const event = `host.${state.toLowerCase()}`;
-      news.push({ kind: "appendEvent", severity, event, subject: hostId, text, atMs });
+      news.push({ kind: "appendEvent", severity, event: eventKindOf(state), subject: hostId, text, atMs });
     }
     return news;
   }

@@ -89,6 +89,8 @@ export interface MasterOptions {
   /** The move of this master that the caller confirms with `confirmMove`, so that no operator is asked to review it. */
   readonly move?: Move | undefined;
   readonly timing: DetectTiming;
+  /** The setting `removeDownAfter`. Default: 0, which removes no host. */
+  readonly removeDownMs?: number | undefined;
   readonly rttMs?: number;
   /** As for a NodeHost: the time between two checks of the snapshot of shard 0. */
   readonly dataCheckIntervalMs?: number | undefined;
@@ -197,7 +199,7 @@ export class Master {
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new Dispatcher(bus, env, deploymentId);
     const { detector, reports, slicer } = this;
-    const config = { ...derivePlanConfig(timing), ...options.tuning };
+    const config = { ...derivePlanConfig(timing), removeDownMs: options.removeDownMs ?? 0, ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;

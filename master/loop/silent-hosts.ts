@@ -3,7 +3,7 @@
  * the link from this master may be cut. The detector gets the results.
  *
  * Invariants: an answer counts only if it has the id of the host and of the deployment. It is not a report: it keeps
- * masters from calling a quorum lost and from giving up a replica, and no action relies on it.
+ * masters from calling a quorum lost, giving up a replica or removing the host, and never causes an action.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";
@@ -56,15 +56,17 @@ export class SilentHosts {
     options.detector.expectApiProbes();
   }
 
-  /** Asks the silent hosts with members whose turn it is. Must be called in each cycle of a leader. */
+  /** Asks the silent hosts whose turn it is. Must be called in each cycle of a leader. */
   look(view: PlanView | undefined): void {
     if (view === undefined) return;
     const { reportIntervalMs, suspectMs } = view.config.timing;
     const nowMs = this.#options.env.now();
-    for (const { hostId, fresh, ageMs } of view.detector.hosts.values()) {
+    for (const { hostId, state, fresh, ageMs } of view.detector.hosts.values()) {
       if (fresh) this.#last.delete(hostId);
       // A master that has just begun to listen first waits for the regular report.
-      if (fresh || ageMs <= reportIntervalMs || !view.db.placedCounts.get(hostId)) continue;
+      if (fresh || ageMs <= reportIntervalMs) continue;
+      // A host without members matters only if it is about to be removed.
+      if (!view.db.placedCounts.get(hostId) && !(state === "Down" && view.config.removeDownMs > 0)) continue;
       const last = this.#last.get(hostId);
       if (last === undefined || nowMs - last.atMs >= (last.hasAnswered ? reportIntervalMs : suspectMs)) {
         this.#enqueue(view, hostId);

@@ -22,7 +22,7 @@ type Disguise = (hello: Hello) => Hello;
 const asToday: Disguise = (hello) => hello;
 const as01: Disguise = ({ build: _build, ...hello }) => hello;
 const as04: Disguise = (hello) => ({ ...hello, build: { version: "0.4.0", featureLevel: 4, requiredLevel: 0 } });
-const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 9 } });
+const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.99.0", featureLevel: 99, requiredLevel: 99 } });
 
 const TODAY = `${VERSION}/${FEATURE_LEVEL}`;
 const VIEW = new MasterState().view();
@@ -180,7 +180,7 @@ test("a master with newer peers ends, and names the version to install", async (
   await masters.cluster.world.when("it ends", () => masters.faults.length > 0);
   const [fault] = masters.faults;
   assert.ok(isOpError(fault) && fault.code === "DL_ERR_VERSION", String(fault));
-  assert.match(fault.message, /feature level 9, .* knows \d+: install version 0\.9 or later/);
+  assert.match(fault.message, /feature level 99, .* knows \d+: install version 0\.99 or later/);
   assert.equal(masters.get(1).store.view().revision, 0, "nothing was applied");
 });
 

@@ -9,6 +9,7 @@ export { type AcceptedMove, type MoveRequest, requestMove } from "./admin/replic
 export { retiredCounts } from "./balance/balance-counts.js";
 export { type Thrash, thrashOf } from "./balance/balance-thrash.js";
 export { type CapacityNotes, capacityNotes, hostWarnings } from "./capacity-notes.js";
+export { removalInMs } from "./dead-hosts.js";
 export { DirtyShards } from "./dirty-shards.js";
 export { explainBadTargets, explainShard, explainSlowHosts, explainUnreached } from "./explain.js";
 export {

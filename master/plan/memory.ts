@@ -24,7 +24,14 @@ type ClusterCooldown =
   | "hotLeaderMoved"
   | "hotFollowerMoved";
 
-type HostTimer = "sameCopies" | "answersWithoutBus" | "aboveSlowLimit" | "slow" | "fastAgain" | `${ResourceName}Short`;
+type HostTimer =
+  | "removable"
+  | "sameCopies"
+  | "answersWithoutBus"
+  | "aboveSlowLimit"
+  | "slow"
+  | "fastAgain"
+  | `${ResourceName}Short`;
 type HostCooldown = "sick";
 
 type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | TransferPurpose;

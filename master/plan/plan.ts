@@ -21,6 +21,7 @@ import { returnLeaders } from "./balance/leader-return.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { relieve } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
+import { removeDeadHosts } from "./dead-hosts.js";
 import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { NO_MEMORY } from "./memory.js";
@@ -103,6 +104,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
     ...followed,
     ...returning,
     ...balanced.actions,
+    ...removeDeadHosts(ctx),
   ];
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);
   return { actions: allowed, unrelieved, ...(yield* summarize(ctx, checks, notDone)) };

@@ -46,6 +46,8 @@ export interface PlanConfig {
   readonly coldMs: number;
   /** A deleted shard is removed from shard 0 when no data of it has existed for this long. */
   readonly forgetMs: number;
+  /** A host that has been down and empty for this long is removed (dead-hosts.ts); 0 = never. */
+  readonly removeDownMs: number;
 }
 
 /** Even with the shortest `downAfter`, a busy host needs some seconds to start a replica and receive its first bytes. */
@@ -72,6 +74,7 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
     slowWellMs: Math.min(600_000, 6 * timing.downMs),
     coldMs: Math.min(LIMITS.coldProcessMs, 2 * timing.downMs),
     forgetMs: Math.max(600_000, 2 * timing.downMs),
+    removeDownMs: 0,
   };
 }
 

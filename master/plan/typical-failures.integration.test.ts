@@ -138,8 +138,8 @@ test("a whole zone is lost and returns: nothing moves during the hold, whose len
   quiet(world);
 });
 
-test("a zone that stays away is replaced after the hold, a single host of it at once", () => {
-  const world = ready(9, 8, THIRDS);
+test("a zone that stays away is replaced after the hold, a single host of it immediately", () => {
+  const world = ready(12, 8, THIRDS);
   world.kill(3);
   assert.ok(
     world.runUntil(
@@ -148,7 +148,7 @@ test("a zone that stays away is replaced after the hold, a single host of it at 
     ),
   );
   const from = world.commands.length;
-  for (const i of [6, 9]) world.kill(i);
+  for (const i of [6, 9, 12]) world.kill(i);
   world.run(TIMING.zoneHoldMs - 2_000);
   assert.deepEqual(opened(world, from), []);
   const away = (): boolean => [...world.shards.keys()].every((s) => world.isWhole(s));

@@ -4,10 +4,11 @@
  */
 
 import { counted } from "../../shared/text/count.js";
+import { spanText } from "../../shared/text/duration.js";
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import { CurrentReports, type Mode } from "../detect/index.js";
+import { announcedSilences, CurrentReports, type HostView, type Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
   type CapacityNotes,
@@ -20,6 +21,7 @@ import {
   levelNote,
   type Plan,
   type PlanView,
+  removalInMs,
   retiredCounts,
   waitsText,
 } from "../plan/index.js";
@@ -158,8 +160,13 @@ export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
     return badTargets.has(hostId) ? `avoided, because a copy to it has failed: ${badTargets.get(hostId)}` : "";
   };
   const retired = retiredCounts(view.db, new CurrentReports(view)).leaders;
+  const silences = announcedSilences(view.db.events);
   return hosts.map((host) =>
-    hostOf(view, view.db.hosts.get(host.hostId) ?? host, noteOf(host), retired.get(host.hostId) ?? 0),
+    hostOf(view, view.db.hosts.get(host.hostId) ?? host, {
+      note: noteOf(host),
+      retiredLeaders: retired.get(host.hostId) ?? 0,
+      announcedAtMs: silences.get(host.hostId)?.sinceMs,
+    }),
   );
 }
 
@@ -184,7 +191,25 @@ function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
   return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
 }
 
-function hostOf(view: PlanView, record: HostRecord, note: string, retiredLeaders: number) {
+interface HostExtras {
+  readonly note: string;
+  readonly retiredLeaders: number;
+  /** Wall-clock time at which the event log first called the host silent, unless it has returned since. */
+  readonly announcedAtMs: number | undefined;
+}
+
+/** A master counts a silence from its own start or reconnect, so a host that died last week would look recently heard. */
+function silentMsOf(
+  { config, wallClockMs }: PlanView,
+  seen: HostView | undefined,
+  announcedAtMs: number | undefined,
+): number {
+  const observedMs = seen?.ageMs ?? 0;
+  if (announcedAtMs === undefined || seen?.liveness === "up" || seen?.liveness === "suspect") return observedMs;
+  return Math.max(observedMs, wallClockMs - announcedAtMs + config.timing.disconnectedMs);
+}
+
+function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, announcedAtMs }: HostExtras) {
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = record;
   const seen = view.detector.hosts.get(hostId);
   const { load: reported, version, featureLevel, uptimeMs = 0 } = view.reports.of(hostId) ?? NOT_HEARD;
@@ -192,14 +217,18 @@ function hostOf(view: PlanView, record: HostRecord, note: string, retiredLeaders
   const isCurrent = new CurrentReports(view).has(hostId);
   const load = reported && (isCurrent ? withoutRetired(reported, retiredLeaders) : silentLoad(reported, members));
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
+  const silentMs = silentMsOf(view, seen, announcedAtMs);
+  const removalMs = removalInMs(view, hostId);
   const reasons = [
     seen?.reason ?? "no report since this master began listening",
+    silentMs > (seen?.ageMs ?? 0) + view.config.timing.disconnectedMs ? `last heard ${spanText(silentMs)} ago` : "",
     note,
     load?.overload === undefined ? "" : `overloaded: ${describeOverload(view, load.overload)}`,
     capacityWarning("disk", load),
     isCurrent ? capacityWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
+    removalMs === undefined ? "" : `will be removed in ${spanText(removalMs, Math.ceil)} (removeDownAfter)`,
     record.admitted || record.removed ? "" : "not admitted",
     levelNote(view, hostId),
   ];
@@ -215,7 +244,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string, retiredLeaders
     reason: reasons.filter((r) => r !== "").join("; "),
     incarnation,
     dataSetId,
-    silentMs: Math.round(seen?.ageMs ?? 0),
+    silentMs: Math.round(silentMs),
     maintenanceUntilMs: inMaintenance ? record.maintenanceUntilMs : 0,
     members,
     drainedFrom: record.drainingFrom,
@@ -223,7 +252,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string, retiredLeaders
     acknowledged: record.acknowledgedAtMs > 0,
     version,
     featureLevel,
-    startedAtMs: uptimeMs === 0 ? 0 : Math.round(view.wallClockMs - (seen?.ageMs ?? 0) - uptimeMs),
+    startedAtMs: uptimeMs === 0 ? 0 : Math.round(view.wallClockMs - silentMs - uptimeMs),
     ...(load === undefined ? {} : { load }),
   };
 }

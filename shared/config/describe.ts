@@ -46,9 +46,15 @@ export function describeConfig(loaded: LoadedConfig<ProcessKind>): ConfigRow[] {
   });
 }
 
-const DURATIONS: ReadonlySet<string> = new Set(["downAfter", "shutdownTimeout", "balanceWindowLength"]);
+const DURATIONS: ReadonlySet<string> = new Set([
+  "downAfter",
+  "shutdownTimeout",
+  "balanceWindowLength",
+  "removeDownAfter",
+]);
 
 function shown(key: string, value: unknown): string {
+  if (key === "removeDownAfter" && value === 0) return "off";
   if (DURATIONS.has(key) && typeof value === "number") return durationText(value);
   return typeof value === "string" && !SECRETS.has(key) ? value : shownValue(key, value);
 }

@@ -127,6 +127,11 @@ const master = {
   spareMasters: masterList
     .optional()
     .describe("host:port of spare masters, which replace lost ones automatically; start them like the others"),
+  removeDownAfter: durationOrOff(DOWN_AFTER_MIN_MS, 365 * 86_400_000)
+    .prefault("off")
+    .describe(
+      "permanently remove a host that has been down without replicas for this long; not for persistent volumes",
+    ),
   planner: file("a module").describe(
     "custom planner module, whose `plan` function places the shards that have the rule balance=planner",
   ),

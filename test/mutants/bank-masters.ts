@@ -419,4 +419,20 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "a host leads nothing for minutes after an orderly restart (M19)",
     tests: ["test/sim/system/leader-return.integration.test.ts"],
   },
+  {
+    id: "removal-ignores-pause",
+    file: "master/plan/dead-hosts.ts",
+    find: "if (restraints.length > 0 || ",
+    replace: "if (restraints.length < 0 || ",
+    invariant: "a dead host is removed during a pause or an outage (M20)",
+    tests: ["test/sim/system/dead-hosts.integration.test.ts"],
+  },
+  {
+    id: "removal-ignores-members",
+    file: "master/plan/dead-hosts.ts",
+    find: " || ctx.replicaCount(hostId) > 0)",
+    replace: ")",
+    invariant: "a dead host is removed with its last replicas (M20)",
+    tests: ["master/plan/dead-hosts.test.ts"],
+  },
 ];

@@ -145,7 +145,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     spares: values.spareMasters,
     dataDir: data,
     timing: deriveTiming(downAfter),
-    ...{ rttMs, dataCheckIntervalMs: values.dataCheckInterval },
+    ...{ removeDownMs: values.removeDownAfter, rttMs, dataCheckIntervalMs: values.dataCheckInterval },
     logger: env.logger,
     onFatal: life.fatal,
     ...(listen.listenAddress === undefined ? {} : { listenAddress: listen.listenAddress }),

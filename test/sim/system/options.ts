@@ -72,6 +72,8 @@ export interface SystemOptions {
   readonly goneForever: boolean;
   /** The masters know two spare masters: one that does not exist, and the spare machine, which a scenario starts. */
   readonly spareMaster?: boolean;
+  /** The setting `removeDownAfter`. Default: off. */
+  readonly removeDownMs?: number;
   /** The limit of the heap of each host. Default: heaps are not known. */
   readonly heapBytes?: readonly number[];
   /** Default: shards are nearly empty, and disks unlimited. */

@@ -297,6 +297,7 @@ export class SimSystem {
       known: async () => (machine === this.cluster.spare ? this.#knownMasters() : known),
       dataDir,
       timing: this.timing,
+      removeDownMs: this.options.removeDownMs,
       tuning: this.#tuning(),
       rttMs,
       host: { files, factories },

@@ -1,0 +1,52 @@
+/** Tests which events a full event log keeps. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { specOf } from "../../test/sim/planner/planner-world.js";
+import { MasterState } from "./state/state.js";
+import { applyCommand } from "./update.js";
+
+function logAtLevel(level: number) {
+  const state = new MasterState();
+  applyCommand(state, { kind: "initDeployment", deploymentId: 1, atMs: 0 });
+  applyCommand(state, { kind: "setFeatureLevel", level });
+  const add = (times: number, event: string, subject: string): void => {
+    for (let i = 0; i < times; i++)
+      applyCommand(state, { kind: "appendEvent", severity: "info", event, subject, text: "", atMs: 0 });
+  };
+  const count = (kind: string): number => state.events.filter((event) => event.kind === kind).length;
+  return { state, add, count };
+}
+
+test("a host's death outlasts the routine events and the shard incidents that it causes", () => {
+  const { state, add, count } = logAtLevel(9);
+  add(1, "host.down", "h1");
+  add(10, "shard.quorumLost", "shard:1");
+  add(2_000, "operation.done", "shard:2");
+  assert.deepEqual([count("host.down"), count("shard.quorumLost"), count("operation.done")], [1, 10, 989]);
+  add(2_000, "operation.failed", "shard:3");
+  assert.deepEqual([count("host.down"), count("operation.failed")], [1, 999]);
+  assert.equal(state.events.at(-1)?.sequence, state.nextEventSequence - 1);
+});
+
+test("old incidents do not keep new routine events out of the log", () => {
+  const { add, count } = logAtLevel(9);
+  add(1_000, "host.down", "h1");
+  add(2_000, "operation.done", "shard:2");
+  assert.deepEqual([count("host.down"), count("operation.done")], [500, 500]);
+});
+
+test("below feature level 9 the oldest event is dropped, as masters of 0.8 do", () => {
+  const { add, count } = logAtLevel(8);
+  add(1, "host.down", "h1");
+  add(1_000, "operation.done", "shard:2");
+  assert.equal(count("host.down"), 0);
+});
+
+test("the text of an event uses the singular only from feature level 9 on", () => {
+  const texts = [8, 9].map((level) => {
+    const { state } = logAtLevel(level);
+    applyCommand(state, { kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0], atMs: 0 });
+    return state.events.at(-1)?.text;
+  });
+  assert.deepEqual(texts, ["keyspace main: 1 shards of kv", "keyspace main: 1 shard of kv"]);
+});

@@ -1,0 +1,42 @@
+/**
+ * Decides which event a full event log drops. A large repair records two events for each of thousands of shards, and
+ * must not push out the host failure that caused it.
+ *
+ * Invariant: the log is replicated state, so these rules must never change. A different rule needs a new feature level.
+ */
+import { LIMITS } from "../../shared/limits.js";
+import type { MasterState } from "./state/state.js";
+import { supports } from "./state/supports.js";
+import type { EventRecord } from "./state/types.js";
+
+/**
+ * No event about a host is routine. Otherwise the log could keep a host's failure but drop its return, and
+ * master/loop/event-detector.ts would take the host for one whose death is already announced.
+ */
+const ROUTINE_KINDS: ReadonlySet<string> = new Set([
+  ...["operation.opened", "operation.done", "operation.canceled"],
+  ...["shard.created", "shard.changed", "shard.deleted", "shard.hold", "shard.leader", "shard.split"],
+]);
+
+/** In this order, a group gives up its oldest event while it has more than `keeps`. */
+const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventRecord) => boolean }[] = [
+  { keeps: 500, has: ({ kind }) => ROUTINE_KINDS.has(kind) },
+  // One outage can also cause an incident in every shard.
+  { keeps: 750, has: ({ subject }) => subject.startsWith("shard:") },
+];
+
+/** Returns the event log with the new event at its end. */
+export function withEvent(state: MasterState, event: EventRecord): readonly EventRecord[] {
+  const events = [...state.events, event];
+  if (events.length <= LIMITS.eventRingEntriesMax) return events;
+  events.splice(supports(state, "commandsOf09") ? leastImportant(events) : 0, 1);
+  return events;
+}
+
+function leastImportant(events: readonly EventRecord[]): number {
+  for (const { keeps, has } of GROUPS) {
+    let count = 0;
+    for (const event of events) if (has(event) && ++count > keeps) return events.findIndex(has);
+  }
+  return 0;
+}

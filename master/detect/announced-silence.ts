@@ -1,0 +1,36 @@
+/**
+ * Reads from the event log which hosts have been announced as silent, and have not returned since. A master knows only
+ * the silence that it has observed itself, which starts again after its own restart and after each loss of NATS.
+ */
+import type { HostId } from "../../shared/types/ids.js";
+import type { EventRecord } from "../db/index.js";
+import { HOST_STATES } from "./host-states.js";
+import type { HostState } from "./types.js";
+
+export interface AnnouncedSilence {
+  readonly state: "Disconnected" | "Down";
+  /** Wall-clock time of the first event about this silence. */
+  readonly sinceMs: number;
+}
+
+/** The kind of the event that says that a host has entered the state. */
+export function eventKindOf(state: HostState): string {
+  return `host.${state.toLowerCase()}`;
+}
+
+const STATE_BY_KIND: ReadonlyMap<string, HostState> = new Map(
+  (Object.keys(HOST_STATES) as HostState[]).map((state) => [eventKindOf(state), state]),
+);
+
+export function announcedSilences(events: readonly EventRecord[]): ReadonlyMap<HostId, AnnouncedSilence> {
+  const silences = new Map<HostId, AnnouncedSilence>();
+  for (const { kind, subject: hostId, atMs } of events) {
+    const state = STATE_BY_KIND.get(kind);
+    // Masters before 0.9 record `host.unknown` and `host.disconnected` again while a host stays dead.
+    if (state === undefined || state === "Unknown") continue;
+    const known = silences.get(hostId);
+    if (state !== "Disconnected" && state !== "Down") silences.delete(hostId);
+    else if (known?.state !== "Down") silences.set(hostId, { state, sinceMs: known?.sinceMs ?? atMs });
+  }
+  return silences;
+}
