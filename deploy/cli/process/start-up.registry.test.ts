@@ -16,12 +16,16 @@ const { otherNode }: { otherNode(major: string): Promise<string> } = await impor
 const IDLE_PROGRAM = `
 require(${JSON.stringify(join(ROOT, "deploy", "launcher", "start-up.cjs"))}).startUp(process.argv[1]);
 let recent = [];
-function addPoint(x) {
-  const point = {};
-  point.x = x;
-  recent[x % 1000] = point;
+function makeOrder(number) {
+  const order = {};
+  order.orderNumber = number;
+  order.orderTotal = 2 * number;
+  return order;
 }
-for (let x = 0; x < 2e6; x++) addPoint(x);
+function makeOrders() {
+  for (let number = 0; number < 20_000; number++) recent[number % 1000] = makeOrder(number);
+}
+for (let round = 0; round < 100; round++) makeOrders();
 recent = Array.from({ length: 5e5 }, (_, x) => [x]);
 recent = [];
 require("node:vm").measureMemory({ execution: "eager" }).then(() => console.log("idle"));
@@ -30,7 +34,7 @@ setTimeout(() => {}, 120_000);`;
 async function discardsCode(node: string, role: string): Promise<boolean> {
   const { stdout } = await run(node, ["--trace-deopt", "-e", IDLE_PROGRAM, role]);
   assert.match(stdout, /^idle$/m);
-  return /addPoint.*weak objects/.test(stdout);
+  return /makeOrder.*weak objects/.test(stdout);
 }
 
 describe("the flags of servers", { concurrency: true }, () => {
