@@ -66,7 +66,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
     "Shards whose voters share a machine, zone or label although they could be spread out",
     found?.shardsNotSpread ?? 0,
   );
-  updateRoomMetrics(master, metrics, view && plan && { view, plan }, scrapes);
+  updateCapacityMetrics(master, metrics, view && plan && { view, plan }, scrapes);
   set("operations_open", "Operations in progress", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
@@ -129,7 +129,12 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
  * In a large deployment the forecast takes too long for a scrape, so a scrape shows the forecast that an earlier scrape
  * started.
  */
-function updateRoomMetrics(master: Master, metrics: Metrics, leading: LeaderState | undefined, scrapes: Scrapes): void {
+function updateCapacityMetrics(
+  master: Master,
+  metrics: Metrics,
+  leading: LeaderState | undefined,
+  scrapes: Scrapes,
+): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if there is too little disk space or heap for a repair, now or after the loss of one machine";

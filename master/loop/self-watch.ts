@@ -77,8 +77,8 @@ export class SelfWatch {
   #search(): void {
     const { detector } = this.#options;
     const { self, hosts } = this.#searches;
-    self.look(this.#probesOut * PROBE_INTERVAL_MS, MOVE_AFTER_PROBES * PROBE_INTERVAL_MS);
-    hosts.look(detector.aloneMs(), Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * detector.reportIntervalMs));
+    self.poll(this.#probesOut * PROBE_INTERVAL_MS, MOVE_AFTER_PROBES * PROBE_INTERVAL_MS);
+    hosts.poll(detector.aloneMs(), Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * detector.reportIntervalMs));
   }
 
   #tick(): void {

@@ -129,7 +129,7 @@ export class NatsMasterClient implements IMasterClient {
       // Another server may allow a subscription that this one refuses.
       const { connected, lostSubscription } = bus.status();
       this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
-      search.look(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
+      search.poll(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
     });
     return { close: () => timer.cancel() };
   }

@@ -17,7 +17,7 @@ function searcher(seed: number, clock: { nowMs: number }) {
 test("a process moves after the timeout, then backs off, and resets the backoff when a message arrives", () => {
   const clock = { nowMs: 0 };
   const { movedMs, search } = searcher(1, clock);
-  for (; clock.nowMs < 100_000; clock.nowMs += STEP_MS) search.look(clock.nowMs, TIMEOUT_MS);
+  for (; clock.nowMs < 100_000; clock.nowMs += STEP_MS) search.poll(clock.nowMs, TIMEOUT_MS);
   const stays = movedMs.map((atMs, i) => atMs - (movedMs[i - 1] ?? 0));
   assert.equal(stays[0], TIMEOUT_MS);
   assert.ok(
@@ -29,9 +29,9 @@ test("a process moves after the timeout, then backs off, and resets the backoff 
     `${stays}`,
   );
   const moves = movedMs.length;
-  search.look(TIMEOUT_MS - 1, TIMEOUT_MS);
+  search.poll(TIMEOUT_MS - 1, TIMEOUT_MS);
   assert.equal(movedMs.length, moves);
-  search.look(TIMEOUT_MS, TIMEOUT_MS);
+  search.poll(TIMEOUT_MS, TIMEOUT_MS);
   assert.equal(movedMs.length, moves + 1);
 });
 
@@ -41,7 +41,7 @@ test("two processes that begin to look for each other at the same moment meet", 
     const [a, b] = [searcher(2 * seed, clock), searcher(2 * seed + 1, clock)];
     for (; a.movedMs.length % 3 !== (b.movedMs.length + 1) % 3; clock.nowMs += STEP_MS) {
       assert.ok(clock.nowMs < 600_000, `seed ${seed}`);
-      for (const { search } of [a, b]) search.look(clock.nowMs, TIMEOUT_MS);
+      for (const { search } of [a, b]) search.poll(clock.nowMs, TIMEOUT_MS);
     }
   }
 });

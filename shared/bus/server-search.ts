@@ -32,7 +32,7 @@ export class ServerSearch {
    * Must be called regularly. `timeoutMs` is the silence after which the process moves, and the minimum time that it
    * stays on a server.
    */
-  look(silentMs: number, timeoutMs: number): void {
+  poll(silentMs: number, timeoutMs: number): void {
     const { now, random, logger } = this.#env;
     if (silentMs < timeoutMs) {
       this.#moves = 0;

@@ -27,7 +27,7 @@ export function openCertificates(
 ): Certificates {
   const { caFile, certFile, keyFile } = files;
   let warned = { atMs: 0, hasEnded: false };
-  const onLook = ({ expiresAtMs }: Material): void => {
+  const onPoll = ({ expiresAtMs }: Material): void => {
     const nowMs = env.wallClockMs();
     const leftMs = expiresAtMs - nowMs;
     const hasEnded = leftMs <= 0;
@@ -52,6 +52,6 @@ export function openCertificates(
       for (const doubt of use === "host" ? doubtsOf(material, name) : []) env.logger.warn({ certFile, caFile }, doubt);
       return material;
     },
-    onLook,
+    onPoll,
   });
 }

@@ -1,6 +1,6 @@
 /** Exports of this folder: certificates and tokens of a process, and the identities of callers. */
 export { type Certificates, openCertificates } from "./certificates.js";
-export { hasExpired } from "./ends.js";
+export { hasExpired } from "./connection-expiry.js";
 export { ExpiryWatch } from "./expiry.js";
 export { type Caller, callerOf, covers, isHostCertificate, isRole, ROLES, type Role } from "./identity.js";
 export {

@@ -5,7 +5,7 @@
 import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
 import type { Env, TimerHandle } from "../env/env.js";
 import type { Certificates } from "./certificates.js";
-import { hasExpired } from "./ends.js";
+import { hasExpired } from "./connection-expiry.js";
 import { intermediatesOf, isTrusted, type Material, trustsLess } from "./material.js";
 
 /** How often expiry is checked. */

@@ -12,7 +12,7 @@ import { oncePerMinute } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
 
-const LOOK_MS = 10_000;
+const POLL_MS = 10_000;
 
 const METRIC = "drumline_access_files_refused";
 const HELP = "1 while changed certificate or token files are unusable, so their previous contents remain in use";
@@ -42,7 +42,7 @@ export interface WatchOptions<Name extends string, T> {
    */
   readonly deleted: "refused" | "absent";
   /** Called each time before the files are read. */
-  readonly onLook?: (current: T) => void;
+  readonly onPoll?: (current: T) => void;
 }
 
 export class Watched<Name extends string, T> {
@@ -82,7 +82,7 @@ export class Watched<Name extends string, T> {
    */
   follow(follower: (current: T) => void): () => void {
     this.#followers.add(follower);
-    this.#timer ??= this.#options.env.timers.every(LOOK_MS, () => void this.look());
+    this.#timer ??= this.#options.env.timers.every(POLL_MS, () => void this.look());
     return () => {
       this.#followers.delete(follower);
       if (this.#followers.size > 0) return;
@@ -93,8 +93,8 @@ export class Watched<Name extends string, T> {
 
   /** Reads the files again. Never rejects. */
   async look(): Promise<void> {
-    const { paths, env, make, onLook, deleted } = this.#options;
-    onLook?.(this.#current);
+    const { paths, env, make, onPoll, deleted } = this.#options;
+    onPoll?.(this.#current);
     const files = Object.values(paths).filter((path) => path !== undefined);
     try {
       const again = async (name: Name) => [name, await readAgain(paths[name], deleted)] as const;

@@ -34,17 +34,17 @@ export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {
 }
 
 /**
- * Polls the shards, and prints what they are waiting for. Shards that `look` omits are healthy. Rejects with
+ * Polls the shards, and prints what they are waiting for. Shards that `readShards` omits are healthy. Rejects with
  * DL_ERR_SHARD_NOT_FOUND if one is deleted meanwhile.
  */
 export async function untilCreated(
   { output, admin }: Pick<Call, "output" | "admin">,
-  look: () => Promise<readonly NewShard[]>,
+  readShards: () => Promise<readonly NewShard[]>,
 ): Promise<void> {
   const waiting = new Waiting(output);
   const startMs = performance.now();
   const whyNot = async (): Promise<string> => {
-    const shards = await look();
+    const shards = await readShards();
     const deleted = shards.find(({ state }) => state === "tombstoned");
     if (deleted !== undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${deleted.shardId} was deleted`);
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");

@@ -22,7 +22,7 @@ import { isUuid } from "../../../shared/types/ids.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { idOf } from "../common/words.js";
-import { isDryRun, orderCode } from "./orders.js";
+import { isDryRun, orderCode } from "./changes.js";
 
 export interface DataFlags {
   readonly data: string;

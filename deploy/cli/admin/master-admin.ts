@@ -7,7 +7,7 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
 import type { Call } from "../common/call.js";
-import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
+import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./changes.js";
 import { buildText } from "./show.js";
 
 export interface MasterOrderFlags extends OrderFlags {

@@ -14,7 +14,7 @@ import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./changes.js";
 
 export interface RecoverFlags extends OrderFlags {
   readonly from?: string;

@@ -18,7 +18,7 @@ import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
 import { POLL_MS } from "../common/output.js";
 import { count } from "../common/words.js";
-import { audit, type OrderFlags, tell } from "./orders.js";
+import { audit, type OrderFlags, tell } from "./changes.js";
 
 export interface RecoverShardFlags extends Omit<OrderFlags, "yes"> {
   readonly survivor?: string;

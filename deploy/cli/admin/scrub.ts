@@ -5,7 +5,7 @@ import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { UNTIL_DONE } from "../common/output.js";
-import { audit, type OrderFlags } from "./orders.js";
+import { audit, type OrderFlags } from "./changes.js";
 
 export interface ScrubFlags extends OrderFlags {
   readonly release?: boolean;

@@ -3,7 +3,7 @@
 import type { Command } from "commander";
 import type { Call } from "../common/call.js";
 import { type MemberFlags, membersOfFlags } from "../common/words.js";
-import { type OrderFlags, orderOf } from "./orders.js";
+import { type OrderFlags, orderOf } from "./changes.js";
 
 export interface DefaultsFlags extends MemberFlags, OrderFlags {
   readonly reset?: boolean;

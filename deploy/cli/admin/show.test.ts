@@ -7,7 +7,7 @@ import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import type { Call } from "../common/call.js";
 import { Output } from "../common/output.js";
 import { showProtection } from "../common/protection.js";
-import { removeHosts } from "./orders.js";
+import { removeHosts } from "./changes.js";
 import { listShards, showShard } from "./shard.js";
 import { type HostListFlags, showHosts, showStatus, signaturesText } from "./show.js";
 

@@ -4,7 +4,7 @@ import { counted } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { UNTIL_DONE } from "../common/output.js";
 import { Waiting } from "../common/waiting.js";
-import { type OrderFlags, orderOf, tell } from "./orders.js";
+import { type OrderFlags, orderOf, tell } from "./changes.js";
 import { waitForOperation } from "./show.js";
 
 export interface SplitFlags extends OrderFlags {

@@ -17,7 +17,7 @@ import { counted } from "../../../shared/text/count.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { appWith, storageOf } from "../../../shared/types/storage.js";
-import { audit, confirmedCode, type OrderFlags, tell } from "../admin/orders.js";
+import { audit, confirmedCode, type OrderFlags, tell } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { Waiting } from "../common/waiting.js";

@@ -13,7 +13,7 @@ import { REPEATED_IDS } from "../../../shared/objects/message.js";
 import { counted } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
+import { audit, confirmedCode, isDryRun, tell } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES } from "../../../shared/types/features.js";
-import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
+import { audit, confirmedCode, isDryRun, tell } from "../admin/changes.js";
 import { untilWhole } from "../admin/recover.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";

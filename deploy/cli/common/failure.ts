@@ -17,14 +17,14 @@ export interface FailureReport {
   readonly exitCode: number;
 }
 
-interface Asked {
+interface Invocation {
   readonly json: boolean;
   /** Help of the command that was typed, and the command line that prints it. */
   readonly help: string;
   readonly helpCommand: string;
 }
 
-export function askedOf(program: Command, args: readonly string[]): Asked {
+export function parseInvocation(program: Command, args: readonly string[]): Invocation {
   const end = args.indexOf("--");
   const words = end < 0 ? args : args.slice(0, end);
   const path = [program.name()];
@@ -40,7 +40,7 @@ export function askedOf(program: Command, args: readonly string[]): Asked {
 }
 
 /** Undefined for an unexpected error, which is a bug. */
-export function failureReportOf(error: unknown, { json, helpCommand, help }: Asked): FailureReport | undefined {
+export function failureReportOf(error: unknown, { json, helpCommand, help }: Invocation): FailureReport | undefined {
   if (isOpError(error)) return { text: failureText(error, json), exitCode: exitCodeOf(error) };
   if (!(error instanceof CommanderError)) return undefined;
   if (error.exitCode === 0) return { text: "", exitCode: EXIT.ok };

@@ -111,7 +111,7 @@ export class DemoStory {
   }
 
   /** Lets clients write again after the check, so that a user can see what killing a process does to them. */
-  goOn(): void {
+  resumeWrites(): void {
     this.#load.setHosts(this.#hostAddresses());
     this.#load.start(this.#shardIds, { isChecked: false });
   }
@@ -156,7 +156,7 @@ export class DemoStory {
       limitMs: START_LIMIT_MS,
       everyMs: 200,
     });
-    await this.#limit.until("all shards fully replicated", () => this.#atStrength(), {
+    await this.#limit.until("all shards fully replicated", () => this.#isFullyReplicated(), {
       limitMs: START_LIMIT_MS,
       everyMs: 100,
     });
@@ -221,7 +221,7 @@ export class DemoStory {
   async #awaitRepair(kill: HostKill): Promise<number> {
     this.#view.phase("repairing: every shard gets a new third voter");
     this.#mark("repair");
-    const repaired = (): Promise<boolean> => this.#atStrength();
+    const repaired = (): Promise<boolean> => this.#isFullyReplicated();
     const took = await this.#soft("all shards fully replicated again", repaired, {
       sinceMs: kill.atMs,
       limitMs: 90_000,
@@ -254,7 +254,7 @@ export class DemoStory {
     this.#view.phase(`waiting until the old replicas of ${victim.name} are stopped and their data removed`);
     let left: readonly number[] = [];
     const isClean = async (): Promise<boolean> => {
-      left = await this.#strangersOn(victim);
+      left = await this.#nonMembersOn(victim);
       return left.length === 0;
     };
     const took = await this.#soft("old replicas are gone", isClean, { sinceMs, limitMs: 40_000 });
@@ -318,13 +318,13 @@ export class DemoStory {
       problem: (text) => this.#view.problem(text),
     });
     this.#view.done();
-    const shardsAtStrength = await this.#countAtStrength();
+    const shardsAtStrength = await this.#countFullyReplicated();
     const { lost: lostWrites, double: doubleWrites, unknownApplied } = check;
     return { lostWrites, doubleWrites, unknownApplied, shardsAtStrength, replicasEqual: equal };
   }
 
   /** Balancing fills the restarted host meanwhile, and a shard has an extra member for as long as its move takes. */
-  async #countAtStrength(): Promise<number> {
+  async #countFullyReplicated(): Promise<number> {
     const seen = new Set<number>();
     const hasSeenAll = async (): Promise<boolean> => {
       for (const [at, state] of (await this.#strength()).entries()) if (typeof state !== "string") seen.add(at);
@@ -350,7 +350,7 @@ export class DemoStory {
   }
 
   /** True if all shards have all their voters. Otherwise throws the first reason, so that a timeout can report it. */
-  async #atStrength(): Promise<boolean> {
+  async #isFullyReplicated(): Promise<boolean> {
     const why = (await this.#strength()).find((state) => typeof state === "string");
     if (typeof why === "string") throw new Error(why);
     return true;
@@ -363,7 +363,7 @@ export class DemoStory {
   }
 
   /** Shards of which the host runs or stores a replica that is not a member. */
-  async #strangersOn(host: Member): Promise<number[]> {
+  async #nonMembersOn(host: Member): Promise<number[]> {
     const infos = await this.#views.infos(this.#hostAddresses());
     const info = infos.find((one) => one.hostId === host.hostId);
     if (info === undefined) throw new Error(`${host.name} does not answer`);

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { durationText } from "../../../shared/text/duration.js";
-import { exitCodeOf, withCluster } from "../local/cluster-life.js";
+import { exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { ClusterFailure, Limit } from "../local/wait.js";
 import { verdictOf } from "./demo-report.js";
@@ -55,7 +55,7 @@ async function runIn(cluster: LocalCluster, options: DemoOptions, { view, stop }
     const verdict = verdictOf(report);
     view.report(report, verdict);
     if (!options.once && !stop.aborted) {
-      story.goOn();
+      story.resumeWrites();
       view.stayUp(cluster.hints());
       await new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
     }

@@ -9,7 +9,7 @@ import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/ind
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../local/cluster-life.js";
+import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
 import { confirmMove, moveMaster, openDevData } from "./dev-data.js";

@@ -132,7 +132,7 @@ export class DrumlineProcess {
     const [stdout, stderr] = [linesOf("stdout"), linesOf("stderr")];
     void Promise.all([stdout, stderr].map((lines) => lines && once(lines, "close"))).then(() => closeSync(log));
     return new Promise((resolve, reject) => {
-      const fail = (what: string): void => reject(new ClusterFailure(`${this.name} ${what}${this.#lastWords()}`));
+      const fail = (what: string): void => reject(new ClusterFailure(`${this.name} ${what}${this.#lastLogLines()}`));
       const timer = setTimeout(() => fail(`printed nothing within ${limitMs / 1000} s`), limitMs);
       void this.exited.then(({ code, signal }) => {
         clearTimeout(timer);
@@ -149,7 +149,7 @@ export class DrumlineProcess {
   }
 
   /** The last lines of the log, which explain why the process did not start. */
-  #lastWords(): string {
+  #lastLogLines(): string {
     if (!existsSync(this.logPath)) return "";
     const lines = readFileSync(this.logPath, "utf8").trimEnd().split("\n");
     const last = lines.slice(-3).join("\n  ");

@@ -4,7 +4,7 @@ import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { counted } from "../../../shared/text/count.js";
-import { isDryRun, orderCode } from "../admin/orders.js";
+import { isDryRun, orderCode } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { typesOf, withKeyspace } from "../common/objects.js";

@@ -1,6 +1,6 @@
 /** Definitions of the commands for backups and restores. Other files implement them. */
 import type { Command } from "commander";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "../admin/orders.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "../admin/changes.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import type { BackupFlags } from "../backup/backup.js";
 import type { RestoreFlags } from "../backup/restore.js";

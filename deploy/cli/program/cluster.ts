@@ -1,6 +1,6 @@
 /** Definitions of `drumline cluster found|grow|status`. The files in cluster/ implement them. */
 import type { Command } from "commander";
-import type { ClusterFlags } from "../cluster/orders.js";
+import type { ClusterFlags } from "../cluster/found-and-grow.js";
 import type { Run } from "../common/call.js";
 import { configuredMasters } from "../common/masters.js";
 
@@ -29,7 +29,7 @@ export function addClusterVerbs(program: Command, run: Run): void {
       .option("--tls-dir <dir>", "certificate directory, which must have the same path on all machines")
       .action((flags: ClusterFlags) =>
         run(async ({ output, configPath }) => {
-          const { giveOrder } = await import("../cluster/orders.js");
+          const { giveOrder } = await import("../cluster/found-and-grow.js");
           const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
           await giveOrder(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
         })(),

@@ -25,7 +25,7 @@ import {
   removeHosts,
   setScheduler,
   undrainHosts,
-} from "../admin/orders.js";
+} from "../admin/changes.js";
 import type { RecoverShardFlags } from "../admin/recover.js";
 import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
 import { changeDefaults, type DefaultsFlags, withMemberFlags } from "../admin/shard-defaults.js";

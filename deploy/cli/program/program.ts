@@ -22,7 +22,7 @@ import {
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import { accessOf } from "../common/access.js";
 import type { Action, Call, Run } from "../common/call.js";
-import { askedOf, EXIT, failureReportOf } from "../common/failure.js";
+import { EXIT, failureReportOf, parseInvocation } from "../common/failure.js";
 import { useNames } from "../common/host-names.js";
 import { masterAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
@@ -59,7 +59,7 @@ export async function runCli(args: readonly string[]): Promise<number> {
     await program.parseAsync(args, { from: "user" });
     return state.code;
   } catch (error) {
-    const report = failureReportOf(error, askedOf(program, args));
+    const report = failureReportOf(error, parseInvocation(program, args));
     if (report === undefined) throw error;
     process.stderr.write(report.text);
     return report.exitCode;

@@ -17,7 +17,7 @@ export interface ClusterLifeOptions extends Omit<ClusterOptions, "directory"> {
 }
 
 /** Receives the messages that are printed while the deployment stops. */
-export interface ClusterLifeView {
+export interface ClusterLifecycleView {
   phase(text: string): void;
   note(text: string): void;
   end(): void;
@@ -31,7 +31,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** Calls `work`, then stops all processes. `stop` aborts if a signal ends the work. Resolves to the exit code. */
 export async function withCluster(
   { name, keep, ...options }: ClusterLifeOptions,
-  view: ClusterLifeView,
+  view: ClusterLifecycleView,
   work: (cluster: LocalCluster, stop: AbortSignal) => Promise<number>,
 ): Promise<number> {
   const directory = directoryOf(name, keep);

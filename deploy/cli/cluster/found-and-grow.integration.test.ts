@@ -15,10 +15,10 @@ import { startSingle } from "../../server/single.js";
 import { masterAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
 import { runCertificates } from "../local/certificates.js";
+import { type ClusterFlags, giveOrder } from "./found-and-grow.js";
 import { type Growth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
 import { claimDirectory } from "./machine-directory.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
-import { type ClusterFlags, giveOrder } from "./orders.js";
 
 class Silent extends Output {
   readonly notes: string[] = [];

@@ -8,7 +8,7 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 
 const PROGRAM = `
-import { exitCodeOf, withCluster } from ${JSON.stringify(new URL("./cluster-life.js", import.meta.url).href)};
+import { exitCodeOf, withCluster } from ${JSON.stringify(new URL("./cluster-lifecycle.js", import.meta.url).href)};
 const view = { phase() {}, note() {}, end() {} };
 process.exitCode = await withCluster({ name: "test" }, view, async (_cluster, stop) => {
   process.send("running");
