@@ -45,7 +45,7 @@ test("a name made of digits is refused, because it looks like an id", async () =
   assert.equal((await create(world, { name: "1a" })).plan.length, 1);
 });
 
-test("three hosts of which one is dead take a new shard, but no copy from a backup", async () => {
+test("three hosts of which one is dead accept a new shard, but no restore from a backup", async () => {
   const world = World.ready(3);
   world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
   world.kill(1);

@@ -6,7 +6,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
 
-test("two of three masters say what they wait for, and begin when told that the third never ran", async (t) => {
+test("two of three masters say what they wait for, and bootstrap when told that the third never ran", async (t) => {
   const d = await Deployment.make(t);
   const [first] = await Promise.all([d.openMaster(1), d.openMaster(2)]);
   const third = d.members[2]?.raftAddress ?? "";
@@ -38,7 +38,7 @@ test("two of three masters say what they wait for, and begin when told that the 
   });
 });
 
-test("masters that lost their disks cannot begin anew: hosts and the third master remember", async (t) => {
+test("masters that lost their disks cannot bootstrap again: hosts and the third master remember the deployment", async (t) => {
   const d = await Deployment.open(t, 1);
   await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 1, key: "k" });
   await d.allHealthy();

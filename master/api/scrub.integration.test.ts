@@ -26,7 +26,7 @@ function lyingKv(lies: () => boolean): App {
 }
 
 describe("consistency scrub", () => {
-  it("a leader with a diverged state hands over, stops and is replaced once its data is kept; reads are correct", async (t) => {
+  it("a diverged leader steps down, stops and is replaced once its data is kept; reads are correct", async (t) => {
     let lying = -1;
     const d = await Deployment.open(t, 4, (i) => lyingKv(() => lying === i));
     await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", count: 2 });

@@ -44,12 +44,15 @@ test("defaults of new shards", async (t) => {
     await assert.rejects(masters.createShards(2, { ...KV, key: "old" }), /which is deleted/);
   });
 
-  await t.test("a new shard gets those that its creator does not give; zero and no rules count as given", async () => {
-    assert.deepEqual(await specOf(await masters.createShard(KV)), changed);
-    const bare = await masters.createShard({ ...KV, witnesses: 0, place: [] });
-    assert.deepEqual(await specOf(bare), { ...INITIAL, voters: 2 });
-    await assert.rejects(masters.createShard({ ...KV, voters: 1 }), /witnesses is 1.*drumline shard defaults/);
-  });
+  await t.test(
+    "a new shard gets the defaults that its creator does not override; zero and no rules count as given",
+    async () => {
+      assert.deepEqual(await specOf(await masters.createShard(KV)), changed);
+      const bare = await masters.createShard({ ...KV, witnesses: 0, place: [] });
+      assert.deepEqual(await specOf(bare), { ...INITIAL, voters: 2 });
+      await assert.rejects(masters.createShard({ ...KV, voters: 1 }), /witnesses is 1.*drumline shard defaults/);
+    },
+  );
 
   await t.test("a keyspace that is created twice is recorded once", async () => {
     await masters.createKeyspace("accounts", { ...KV, shards: 1 });

@@ -59,7 +59,7 @@ test("a backup of shard 0 alone removes only others like it", async (t) => {
   assert.deepEqual(await left(t, kinds, 2), expected);
 });
 
-test("only a complete full backup takes the place of a full one", async (t) => {
+test("only a complete full backup replaces a full one", async (t) => {
   for (const kind of ["masters", "mastersOf02", "failed", "halfRemoved", "interrupted", "truncated"] as const) {
     const kinds: Kind[] = [kind, "full", "fullOf02", kind, kind, "full"];
     assert.deepEqual(await left(t, kinds, 2), ["2 fullOf02", `3 ${kind}`, `4 ${kind}`, "5 full"]);

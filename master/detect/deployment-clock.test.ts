@@ -145,7 +145,7 @@ for (const [hosts, stepMs] of [
   });
 }
 
-test("a small step is followed at once, and a master that was suspended sets no host back", () => {
+test("a small step is followed immediately, and a master that was suspended sets no host's time back", () => {
   const { state, steps, run } = deployment(3);
   state.wrongMs = 2_000;
   assert.equal(run(1_000), 2_000);

@@ -94,7 +94,7 @@ test("timeouts keep their order with every setting, and impossible ones are name
   assert.equal(timingProblems({ ...T, warmUpCapMs: 100 }).length, 1);
 });
 
-test("Up → Suspect → Disconnected by age; Down only with a second witness", () => {
+test("Up → Suspect → Disconnected by age; Down only with a second source", () => {
   const b = new Bench(5).lead();
   assert.equal(b.state("h1"), "Up");
   b.silent.add("h1");
@@ -113,7 +113,7 @@ test("Up → Suspect → Disconnected by age; Down only with a second witness", 
   assert.equal(b.state("h1"), "Down", "stays Down when leaders have replaced it");
 });
 
-test("a witness may name the raft address; a silent witness and the host itself do not count", () => {
+test("a confirming peer may name the raft address; a silent peer and the host itself do not count", () => {
   const b = new Bench(5).lead();
   b.silent.add("h1");
   b.run(T.downMs + STEP);

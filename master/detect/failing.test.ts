@@ -17,7 +17,7 @@ function accuse(isolated: readonly string[]): number {
   return target.failureHistory.summary(NOW_MS).absences;
 }
 
-test("a host that is cut off does not make a sound one look failing", () => {
+test("a host that is cut off does not make a healthy one look failing", () => {
   assert.deepEqual([[], ["witness"], ["target"], ["witness", "target"]].map(accuse), [1, 0, 1, 1]);
 });
 

@@ -59,7 +59,7 @@ function seen(reports: ReportStore): unknown {
   };
 }
 
-test("an image built from deltas, some of them lost, equals one from full reports after it filled the gaps", () => {
+test("a store that has filled the gaps of lost deltas equals one built from full reports", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), (steps) => {
       const maker = new DeltaMaker(INTERVAL_MS);
@@ -139,7 +139,7 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
   }
 });
 
-test("a changed load is reported once, and makes no shard worth a look of the planner", () => {
+test("a changed load is reported once, and does not make the planner check a shard", () => {
   const maker = new DeltaMaker(INTERVAL_MS);
   const reports = new ReportStore(INTERVAL_MS);
   // Its bucket is not sent completely in the next reports.

@@ -5,7 +5,7 @@ import { emptyMembership, type Membership } from "../../shared/types/membership.
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { ReportStore } from "./index.js";
 
-test("image: the leader claim with the highest (lineage, term, CCI) among fresh hosts counts (M6)", () => {
+test("the leader claim with the highest (lineage, term, CCI) among fresh hosts counts (M6)", () => {
   const reports = new ReportStore(1_000);
   const claim = (hostId: string, term: number, lineage = 0): void =>
     reports.onReport(info(hostId, 1, { clusterInfo: [replica(1, term, { isLeader: true, term, lineage })] }));
@@ -22,7 +22,7 @@ test("image: the leader claim with the highest (lineage, term, CCI) among fresh 
   assert.equal(reports.leaderOf(1, () => true)?.hostId, "h2", "a fenced replica does not lead");
 });
 
-test("image: a leader that has stepped down stays the last one until a successor reports", () => {
+test("a leader that has stepped down stays the last one until a successor reports", () => {
   const reports = new ReportStore(1_000);
   const report = (hostId: string, term: number, isLeader: boolean): void =>
     reports.onReport(info(hostId, term, { clusterInfo: [replica(1, Number(hostId[1]), { isLeader, term })] }));
@@ -38,7 +38,7 @@ test("image: a leader that has stepped down stays the last one until a successor
   assert.equal(reports.lastLeaderOf(1), undefined, "no host has the shard any more");
 });
 
-test("image: stored replicas come from log info of this start, kept until the next list", () => {
+test("stored replicas come from log info of this start, kept until the next list", () => {
   const reports = new ReportStore(1_000);
   assert.equal(reports.dataOn("h1", 1), undefined, "not told yet is not the same as nothing");
   reports.onReport(info("h1", 1, { logInfoIncluded: true, logInfo: [{ shardId: 1, replicaId: 4 }] }));

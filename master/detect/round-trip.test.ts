@@ -12,7 +12,7 @@ function roundTripAfter(...runs: (readonly [reports: number, micros: number])[])
   return line?.roundTripMicros;
 }
 
-test("a line has no round trip before a whole period is measured", () => {
+test("a connection has no round trip before a whole period is measured", () => {
   assert.equal(roundTripAfter([5, 0], [59, 120]), 0);
   assert.equal(roundTripAfter([5, 0], [60, 120]), 120);
 });

@@ -102,7 +102,7 @@ test("a host known only by a delta is asked for a full report, and ignored until
   assert.equal((await delta(deltaOf(info("h1", 3)))).pullAll, false);
 });
 
-test("a delta that differs from the image triggers a request for its buckets; an equal one does not", async () => {
+test("a delta that differs from the stored report triggers a request for its buckets; an equal one does not", async () => {
   const { reports, state, whole, delta } = await rig();
   await whole(info("h1", 1, { clusterInfo: [replica(1, 1)], logInfoIncluded: true }));
   const sums = new ReportSums();
@@ -135,7 +135,7 @@ test("few hosts at a time are asked for full reports; those that reply or stay s
   assert.equal(await ask(43), true);
 });
 
-test("a host that no reply reached in time is asked for a full report when it asks itself", async () => {
+test("a host that got no reply in time is asked for a full report when it asks itself", async () => {
   const { world, whole, delta, discover } = await rig();
   assert.equal(await discover("h1"), true, "nothing is missed of a host that said nothing");
   await delta(deltaOf(info("h1", 1)));

@@ -120,7 +120,7 @@ test("after a long plan the master pauses as long as it took, after a short one 
   await world.until(loop.stop());
 });
 
-test("recorded decisions are continued at once, but not by one plan after the other", async () => {
+test("a plan that commits commands is followed immediately by another, but not twice in a row", async () => {
   const { world, plans, loop } = rig(15, true);
   await world.run(5_000);
   const rests = plans.slice(1).map(({ beginMs }, i) => beginMs - (plans[i]?.endMs ?? 0));

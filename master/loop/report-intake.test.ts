@@ -18,7 +18,7 @@ function intakeOf(size: number, mode: Mode = "warming", hasPlanned = false) {
   };
 }
 
-test("it lasts while reports arrive, and one cycle longer", () => {
+test("the intake of reports lasts while reports arrive, and one cycle longer", () => {
   const at = intakeOf(10_001);
   const step = suspectMs - 1;
   const answers = [at(0, 0), at(step, 0), at(2 * step, 50), at(3 * step, 99), at(4 * step, 100), at(5 * step, 100)];
@@ -30,7 +30,7 @@ test("a host that never sends its report does not stop planning", () => {
   assert.deepEqual([at(0, 99), at(suspectMs, 99), at(suspectMs + 1, 99)], [true, true, false]);
 });
 
-test("small deployments, leaders that have all reports, and leaders at work plan at once", () => {
+test("small deployments, leaders that have all reports, and leaders that have planned before plan immediately", () => {
   assert.equal(intakeOf(10_000)(0, 0), false);
   assert.equal(intakeOf(10_001)(0, 100), false);
   assert.equal(intakeOf(10_001, "normal", true)(0, 99), false);

@@ -126,7 +126,7 @@ test("one backup makes up for all that were missed, when the shards are back or 
   assert.deepEqual(await w.at("07T13:01"), ["backup 07T13:01"]);
 });
 
-test("a backup whose master dies is begun once more; one that fails is not repeated", async () => {
+test("a backup whose master dies is started once more; one that fails is not repeated", async () => {
   const w = new World();
   let master = w.start();
   w.backup = () => new Promise(() => {});
@@ -153,7 +153,7 @@ test("a backup waits for another one, and is not repeated because shard 0 missed
   assert.deepEqual([await w.at("02T03:06"), w.state.backups.schedule.isBegun], [[], false]);
 });
 
-test("backups go on after a clock that was far ahead is corrected", async () => {
+test("backups continue after a clock that was far ahead is corrected", async () => {
   const w = new World();
   w.start();
   assert.deepEqual(await w.at("01T12:00", "25T12:00"), ["backup 25T12:00"]);

@@ -42,7 +42,7 @@ test("a replacement begins only for a voter that is silent for downAfter, at who
   assert.equal(stepOf({ nonVotings: { 4: "d" }, silentMs: { 3: DEAD_MS, 4: DEAD_MS } }), "begin c 3 5");
 });
 
-test("a recorded replacement goes on under any leader, and ends when somebody else changes the masters", () => {
+test("a recorded replacement continues under any leader, and ends when somebody else changes the masters", () => {
   const recorded = RECORD;
   const two = { voters: { 1: "a", 2: "b" }, removed: [3] };
   assert.equal(stepOf({ recorded }), "remove c 3 4");

@@ -150,7 +150,7 @@ test("leaders go to hosts that lead few shards, a limited number at a time, neve
   assert.ok(Math.max(...counts) - Math.min(...counts) <= 8, counts.join(" "));
 });
 
-test("paused: nothing starts or continues, with a reason; restarts go on; afterwards the operation continues", () => {
+test("paused: nothing starts or continues, with a reason; restarts continue; afterwards the operation continues", () => {
   const world = World.ready(4, many(3));
   settled(world);
   quiet(world);

@@ -12,7 +12,7 @@ function withState(view: PlanView, state: HostState): PlanView {
   return { ...view, detector: { ...view.detector, hosts } };
 }
 
-test("settled shards are skipped when hosts return from a silence, but not when hosts are taken for copies", () => {
+test("settled shards are skipped when hosts return from a silence, but not when hosts are suspected to be clones", () => {
   const world = World.ready(4);
   for (let n = 0; n < SHARDS; n++) world.createShard();
   world.run(60_000);

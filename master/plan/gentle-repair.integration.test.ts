@@ -23,7 +23,7 @@ function sized(hosts: number, shards: number, sizes: readonly number[]): World {
   return world;
 }
 
-test("a host gets four large copies at a time, and small ones pass them", () => {
+test("a host gets four large snapshot transfers at a time, and small ones pass them", () => {
   const world = sized(4, 60, [LARGE, SMALL]);
   const small = [...world.shards].filter(([, { sizeBytes }]) => sizeBytes === SMALL).map(([shardId]) => shardId);
   // A new member of a large shard does not catch up during the test.
@@ -74,7 +74,7 @@ test("a shard stays large while it elects a leader", () => {
   assert.equal(new PlanContext(world.view(), world.nowMs, 0).isLarge(1), true);
 });
 
-test("a new member is promoted only when it has restored its copy", () => {
+test("a new member is promoted only when it has restored its snapshot", () => {
   const world = sized(4, 1, [LARGE]);
   const [shard] = world.shards.values();
   assert.ok(shard !== undefined);
@@ -125,7 +125,7 @@ function failTransfers(world: World): void {
   };
 }
 
-test("the leader leaves a slow host before it copies a large shard, but not for a small one", () => {
+test("the leader leaves a slow host before it sends a large snapshot, but not for a small one", () => {
   const copies = (sizeBytes: number): number => {
     const world = sized(6, 24, [sizeBytes]);
     for (const host of world.hosts.values()) host.disk = { ...host.disk, diskWriteMs: 3 };
@@ -139,7 +139,7 @@ test("the leader leaves a slow host before it copies a large shard, but not for 
   assert.equal(copies(LARGE), 0);
 });
 
-test("a drained host copies a large shard itself only if it cannot hand over the leadership", () => {
+test("a drained host sends a large snapshot itself only if it cannot transfer the leadership", () => {
   const world = sized(4, 60, [LARGE]);
   assert.equal(copiesFromFirst(world, drainFirst(world)), 0);
   const stuck = sized(4, 8, [LARGE]);
@@ -156,7 +156,7 @@ function restartSecond(world: World): void {
   world.run(CONFIG.timing.suspectMs + 1_000);
 }
 
-test("a stopping host hands over to warm processes, and to a cold one only if there is no other", () => {
+test("a stopping host transfers leaderships to warm processes, and to a cold one only if there is no other", () => {
   const world = sized(3, 12, [SMALL]);
   restartSecond(world);
   world.host(1).stopping = true;

@@ -5,7 +5,7 @@ import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/s
 import { World } from "../../test/sim/planner/planner-world.js";
 import { waitsText } from "./wait-text.js";
 
-test("with a limit of one copy, balancing moves one replica at a time; without it, several", () => {
+test("with a limit of one snapshot transfer, balancing moves one replica at a time; without it, several", () => {
   for (const repairsMax of [1, 64]) {
     const world = World.ready(3, many(10));
     settled(world);

@@ -20,7 +20,7 @@ function crowded(world: World): number[] {
   });
 }
 
-test("after the loss of a machine, repairs wait for the machine that has room instead of crowding another", () => {
+test("after the loss of a machine, repairs wait for the machine that has capacity instead of crowding another", () => {
   const world = World.ready(2 * MACHINES, [], machineOf);
   const [spare, lost] = [
     [4, 8],

@@ -136,7 +136,7 @@ test("a non-voting member takes the place of a voter on a failing host", () => {
   assert.equal(votersOf(world).length, 3);
 });
 
-test("a damaged follower that cannot apply stays while its leader is damaged too, and has no copy to give", () => {
+test("a damaged follower that cannot apply stays while its leader is damaged too, and has no intact snapshot to send", () => {
   const world = ready(4, 1);
   const shard = world.shards.get(1) ?? assert.fail();
   const replicas = [...shard.membership.voters].map(([id, hostId]) => {
@@ -169,7 +169,7 @@ test("a host that has stopped failing is the last resort of a repair", () => {
   assert.equal(seen(world, first).state, "Failing");
 });
 
-test("nothing moves for orderly restarts, one crash, a bus that flaps, or crashes during a maintenance", () => {
+test("nothing moves for graceful restarts, one crash, a bus that flaps, or crashes during a maintenance", () => {
   const cases: Record<string, (world: World) => void> = {
     restarts: (world) => runWith(world, [loop(world, 1, stop, { illMs: 2_000, wellMs: 1_000 })], 10 * 3_000),
     crash: (world) => runWith(world, [loop(world, 1, crash, { illMs: D - 500, wellMs: 100 * D })], D),
@@ -192,7 +192,7 @@ for (const [illMs, wellMs] of [
   [500, 1_500],
   [1_500, 6_000],
 ] as const) {
-  test(`nothing moves while every host crashes each ${illMs + wellMs} ms; a host that goes on alone is replaced`, () => {
+  test(`nothing moves while every host crashes each ${illMs + wellMs} ms; a host that alone keeps crashing is replaced`, () => {
     const world = ready(5, 6);
     const faults = [1, 2, 3, 4, 5].map((host) =>
       loop(world, host, crash, { illMs, wellMs, delayMs: host * (wellMs / 6) }),
@@ -243,7 +243,7 @@ test("a shard is not blamed for crashes that ended before it was created", () =>
   assert.ok(waitKinds(world).includes("crashesFollow"), "the older shard is still blamed");
 });
 
-test("a removed host does not count among those that fail alike", () => {
+test("a removed host does not count among the hosts that keep failing together", () => {
   const world = ready(4, 1);
   crashThrice(world, [1, 2, 3]);
   assert.deepEqual(world.view().detector.failingAlike, ["h1", "h2", "h3"]);
@@ -276,7 +276,7 @@ const BAD_COPIES: Record<string, (world: World) => Parameters<typeof firstTarget
 };
 
 for (const [name, make] of Object.entries(BAD_COPIES)) {
-  test(`a copy that ${name} moves to a free host, and its target is named and avoided`, () => {
+  test(`a transfer that ${name} moves to a free host, and its target is named and avoided`, () => {
     const world = ready(5, 1);
     world.kill(votersOf(world)[0] ?? 0);
     const target = firstTarget(world, make(world));
@@ -290,7 +290,7 @@ for (const [name, make] of Object.entries(BAD_COPIES)) {
     assert.equal(hostFaults(world.view()).badTargets, 0);
   });
 
-  test(`the only possible copy is not given up although it ${name}`, () => {
+  test(`the only possible transfer is not given up although it ${name}`, () => {
     const world = ready(4, 1);
     world.kill(votersOf(world)[0] ?? 0);
     runWith(world, [firstTarget(world, make(world)).fault], 10 * D);
@@ -298,7 +298,7 @@ for (const [name, make] of Object.entries(BAD_COPIES)) {
   });
 }
 
-test("a long copy keeps its target while it is fast, through new leaders, and while it loads", () => {
+test("a long transfer keeps its target while it is fast, through new leaders, and while it loads", () => {
   const world = ready(5, 1);
   const shard = world.shards.get(1) ?? assert.fail();
   Object.assign(shard, { writesPerSecond: 0, sizeBytes: 9e9 });
@@ -338,7 +338,7 @@ test("a voter that stays behind is replaced, but not one that follows heavy writ
   }
 });
 
-test("a voter that runs on a sound host, but is not heard by its leader, stays until its successor votes", (t) => {
+test("a voter that runs on a healthy host, but is not heard by its leader, stays until its replacement votes", (t) => {
   const world = ready(4, 1);
   const shard = world.shards.get(1) ?? assert.fail();
   const [id, hostId] = [...shard.membership.voters].find(([voter]) => voter !== shard.leader) ?? assert.fail();
@@ -382,7 +382,7 @@ test("a host that answers without NATS loses a member that its leader misses, bu
 
 const standing = (replica: WorldReplica): void => void Object.assign(replica, { copiedBytes: 100, match: 0 });
 
-test("the host of a wiped voter takes the copy when the only spare gets no further", () => {
+test("the host of a wiped voter gets the new replica when the only spare makes no progress", () => {
   const world = ready(4, 1);
   const [wiped = 0] = votersOf(world);
   world.kill(wiped);
@@ -393,7 +393,7 @@ test("the host of a wiped voter takes the copy when the only spare gets no furth
   assert.deepEqual([holds(world, wiped), holds(world, target.host())], [true, false]);
 });
 
-test("when the copies to two hosts have failed, another leader sends the next one", () => {
+test("when the transfers to two hosts have failed, another leader sends the next one", () => {
   const world = ready(7, 1);
   const shard = world.shards.get(1) ?? assert.fail();
   const sender = shard.leader;

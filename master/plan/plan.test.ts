@@ -163,7 +163,7 @@ test("Wiped: with no spare host the wiped one takes a new replica of its own sha
   quiet(world);
 });
 
-test("flapping: a host that stops in order and returns before Down causes no membership change", () => {
+test("flapping: a host that stops gracefully and returns before Down causes no membership change", () => {
   const world = World.ready(4, [{}, {}]);
   quiet(world);
   const before = world.commands.length;

@@ -23,7 +23,7 @@ function successorOf(old: Host, next: Host = {}): string | undefined {
   return findReplacementHosts({ db, detector } as unknown as Parameters<typeof findReplacementHosts>[0]).get("old");
 }
 
-test("a host has a successor if it is silent, has no members, and another host reports from its address", () => {
+test("a host counts as replaced if it is silent, has no members, and another host reports from its address", () => {
   assert.equal(successorOf({}), "next");
   assert.equal(successorOf({ liveness: "disconnected" }), "next", "as a new leading master sees it");
   assert.equal(successorOf({ liveness: "suspect" }), undefined);

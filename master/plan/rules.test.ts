@@ -103,7 +103,7 @@ test("M4: the guard never promotes a member that is not live and caught up, nor 
   assert.match(guardText({ ...guardFacts(3, 3, true), leader: undefined }, { kind: "addNonVoting" }), /no leader/);
 });
 
-test("Down counts for a shard only if its own leader misses the member (second witness)", () => {
+test("Down counts for a shard only if its own leader misses the member (second source)", () => {
   const world = quietWorld(4);
   const hostId = `h${places(world).members[1] ?? 0}`;
   const view = world.view();

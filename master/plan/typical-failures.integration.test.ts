@@ -255,7 +255,7 @@ test("a wiped host: its replicas are replaced under new ids, and the old ones ne
   quiet(world);
 });
 
-test("a host that is restarted in order for 10 minutes causes nothing but its restarts", () => {
+test("a host that is restarted gracefully for 10 minutes causes nothing but its restarts", () => {
   const world = ready(5, 8);
   const from = world.commands.length;
   for (let i = 0; i < 50; i++) {

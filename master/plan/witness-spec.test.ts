@@ -90,7 +90,7 @@ test("role changes: 2 and a witness, to 3 voters, to 5 with 2 non-voting, to 3, 
   assert.deepEqual([m?.voters.size, m?.witnesses.size, m?.nonVotings.size], [2, 1, 0]);
 });
 
-test("from 3 and 2 non-voting to 5 voters without a copy: the non-voting members are promoted", () => {
+test("from 3 and 2 non-voting to 5 voters without a snapshot transfer: the non-voting members are promoted", () => {
   const world = World.ready(5, [{ nonVotings: 2 }]);
   settled(world);
   quiet(world);

@@ -16,6 +16,6 @@ test("status names the longest round trip that is too long for rttMs, until its 
   assert.deepEqual(networkNotes(hosts, 150), []);
 });
 
-test("a line of 100 ms gets no note, and neither does a silent host", () => {
+test("a round trip of 100 ms gets no note, and neither does a silent host", () => {
   assert.deepEqual(networkNotes([hostOf("a", 102), { ...hostOf("b", 400), fresh: false }]), []);
 });

@@ -18,7 +18,7 @@ function replacement(nonVotings: number) {
   return [row?.kind, row?.steps.map(({ kind }) => kind).sort()];
 }
 
-test("a non-voting member that takes the place of a voter is not drawn as a copy", () => {
+test("a non-voting member that replaces a voter is shown without the steps of a snapshot transfer", () => {
   assert.deepEqual(replacement(0), ["replace", ["addNonVoting", "catchUp", "join", "promote", "remove"]]);
   assert.deepEqual(replacement(1), ["promote", ["promote", "remove"]]);
 });

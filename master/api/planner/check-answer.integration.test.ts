@@ -25,7 +25,7 @@ test("only placements that differ from the shard remain", () => {
   }
 });
 
-test("a mistake is named", () => {
+test("an invalid answer is refused with its reason", () => {
   assert.throws(() => check(undefined), /the answer is undefined, expected an array/);
   assert.throws(() => check([null]), /placement 0 is null/);
   assert.throws(() => check([{ shardId: 2 }]), /shardId is 2/);

@@ -30,7 +30,7 @@ test("the late result of a former leader does not replace that of a later backup
   assert.deepEqual(after(ended(20, 21, "full"), ended(10, 25)), [undefined, "at 20", "at 10", true]);
 });
 
-test("a backup that was taken for interrupted counts as complete if it is, in either order", () => {
+test("a backup that was recorded both as interrupted and as complete counts as complete, in either order", () => {
   const records = [ended(10, 12, "interrupted"), ended(10, 11)];
   for (const order of [records, records.toReversed()]) {
     assert.deepEqual(after(begun(10), ...order, begun(10)), [undefined, "at 10", "at 10", false]);

@@ -67,7 +67,7 @@ test("the keyspace that was last the only one stays the default, until another i
   assert.equal(m.chosen(), "larger", "an empty keyspace with the old name takes no clients away");
 });
 
-test("a promoted copy is the default only if it takes the name of the default", () => {
+test("a restored keyspace that is promoted is the default only if it takes the name of the default", () => {
   const m = mastersAt(4);
   m.create("main");
   m.restore("monday");

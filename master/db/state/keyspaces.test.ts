@@ -35,7 +35,7 @@ function shardsOf(state: MasterState): (readonly [number, number])[] {
   return (state.keyspaces.get("accounts")?.ranges ?? []).map((range) => [range.firstSlot, range.shardId]);
 }
 
-test("a keyspace has equal ranges, and each gets one shard, however often that is ordered", () => {
+test("a keyspace has equal ranges, and each gets one shard, however often that is requested", () => {
   const state = fresh();
   assert.equal(apply(state, made([0, 0])).code, "ok");
   assert.deepEqual(shardsOf(state), [
@@ -62,7 +62,7 @@ test("a keyspace has equal ranges, and each gets one shard, however often that i
   assert.equal(stateHash(back.view()), stateHash(state.view()));
 });
 
-test("a repeated order changes nothing; another one under the same name is refused", () => {
+test("a repeated request changes nothing; a different one under the same name is refused", () => {
   const state = fresh();
   for (const command of [made([0, 0]), shardOf(0), made([0, 0]), made([1, 0])]) {
     assert.equal(apply(state, command).code, "ok");
@@ -74,7 +74,7 @@ test("a repeated order changes nothing; another one under the same name is refus
   assert.equal(apply(state, made([], { name: "b" })).code, "DL_ERR_INVALID_ARGUMENT");
 });
 
-test("without its keyspace a shard stays, and another keyspace can take it over; by order it is deleted, too", () => {
+test("a shard outlives its keyspace unless its deletion is requested, and another keyspace can take it over", () => {
   const state = fresh();
   const isDeleted = (): unknown => state.shards.get(1)?.tombstone;
   for (const command of [made([0]), shardOf(0), gone(false)]) assert.equal(apply(state, command).code, "ok");

@@ -36,7 +36,7 @@ function stateOf(state: MasterState, name: string): string | undefined {
   return record && copyStateOf(record, shards);
 }
 
-test("a copy never starts empty, is finished only with all its data, and is promoted only when finished", () => {
+test("a restored keyspace never starts empty, is finished only with all data, and is promoted only then", () => {
   const state = fresh();
   const finish = { kind: "finishCopy", shardId: 1, ...AUDIT } as const;
   const promote = { kind: "promoteCopy", keyspace: "copy", name: "main", ...AUDIT } as const;

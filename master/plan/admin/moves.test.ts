@@ -48,7 +48,7 @@ function move(world: World, from: string, to: string, shardId = 1): string {
   return against;
 }
 
-test("a replica moves to the named host, the leader hands over first, and balancing does not bring it back", () => {
+test("a replica moves to the named host, the leadership moves first, and balancing does not bring it back", () => {
   const world = World.ready(5, many(10));
   settled(world);
   quiet(world);
@@ -131,7 +131,7 @@ test("a non-voting member moves only where a rule wants it", () => {
   assert.deepEqual(readers(), [other]);
 });
 
-test("a move that spreads a shard worse is told, and balancing reverts it only after a while", () => {
+test("a move that worsens the spread of a shard gets a warning, and balancing reverts it only after a while", () => {
   const world = World.ready(6, [{}], (i) => ({ zone: `z${i % 3}` }));
   settled(world);
   quiet(world);
@@ -208,7 +208,7 @@ test("a leadership is refused where the planner would take it away again", () =>
   );
 });
 
-test("a leadership that is ordered back and forth moves without a retry each time", () => {
+test("a leadership that is requested back and forth moves without a retry each time", () => {
   const world = World.ready(3, [{}]);
   settled(world);
   for (const hostId of ["h1", "h2", "h1", "h2", "h1"]) {

@@ -16,7 +16,7 @@ function leadersOf(world: World): number[] {
   return [...world.shards.values()].map(({ leader }) => leader);
 }
 
-test("balancing leaves such shards alone, orders move them, and lost members are replaced", () => {
+test("balancing leaves such shards alone, admin requests move them, and lost members are replaced", () => {
   const world = World.ready(
     3,
     Array.from({ length: 12 }, () => OWN),

@@ -110,7 +110,7 @@ test("moves wait for the repairs of other shards", () => {
   assert.match(refused(world, ONE_MOVE), /repairs come first/);
 });
 
-test("the operator's limit of copies holds", () => {
+test("the operator's limit of snapshot transfers holds", () => {
   const world = begun([OWN, OWN, OWN]);
   world.commit({ kind: "setLimits", limits: { ...world.state.limits, repairsMax: 1 } });
   world.placements = [1, 2, 3].map((shardId) => ({ ...ONE_MOVE, shardId }));
@@ -144,7 +144,7 @@ test("a planner that changes its mind gets a replica and a leader back only afte
   assert.deepEqual([hostsOf(world), leaderOf(world)], [OLD, first]);
 });
 
-test("the planner does not take a leadership away that an operator has just ordered", () => {
+test("the planner does not take a leadership away that an operator has just requested", () => {
   const world = begun();
   world.requestedLeaders = new Map([[1, requestLeader(world.view(), 1, "h1").replicaId]]);
   assert.match(refused(world, { shardId: 1, leader: "h2" }), /chosen a short time ago/);

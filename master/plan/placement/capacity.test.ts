@@ -64,7 +64,7 @@ const MARKS = { disk: { tight: 0.88, relief: 0.9, full: 0.995 }, heap: { tight: 
 for (const name of ["disk", "heap"] as const) {
   const { tight, relief, full } = MARKS[name];
 
-  test(`${name}: a repair that does not fit is foretold, waits and says so, and ends when a host joins`, () => {
+  test(`${name}: a repair that does not fit is predicted, waits and says so, and ends when a host joins`, () => {
     const s = new Sized(name, 4, many(4));
     s.fill(tight, "h1", "h2", "h3", "h4");
     assert.match(
@@ -118,7 +118,7 @@ test("the sizes of shards still count in forecasts while the shards have no lead
   assert.deepEqual(bytes, [500 * MB, 500 * MB, 500 * MB]);
 });
 
-test("copies under way count, so that a host is not filled by several at once", () => {
+test("transfers in progress count, so that a host is not filled by several at once", () => {
   const s = new Sized("disk", 3, many(4));
   join(s.world, 4);
   s.fill(0.82, "h4");
@@ -127,7 +127,7 @@ test("copies under way count, so that a host is not filled by several at once", 
   assert.equal(s.world.host(4).replicas.size, 1);
 });
 
-test("a copy under way still counts while its shard elects a leader", () => {
+test("a transfer in progress still counts while its shard elects a leader", () => {
   const s = new Sized("disk", 4, many(1));
   s.run(STEP_MS);
   const shard = s.world.shards.get(1) ?? assert.fail();
@@ -159,7 +159,7 @@ test("a repair uses the last twentieth of a large disk, and a small disk of the 
   }
 });
 
-test("a disk that is above the mark for a moment, or for the peak of a copy, is not relieved", () => {
+test("a disk that is above the mark for a moment, or for the peak of a transfer, is not relieved", () => {
   const s = new Sized("disk", 5, many(3));
   s.fill(0.93, "h1");
   s.others.clear();
@@ -177,7 +177,7 @@ test("a disk that is above the mark for a moment, or for the peak of a copy, is 
   assert.deepEqual([moves(s.world), s.world.state.operations.size], [0, 1]);
 });
 
-test("a move whose copy was given up does not keep its shard from relief for good", () => {
+test("a move whose transfer was given up does not exclude its shard from relief permanently", () => {
   const s = new Sized("disk", 3, many(1));
   join(s.world, 4);
   s.fill(0.95, "h1");

@@ -9,7 +9,7 @@ import { requestMove } from "../index.js";
 
 const MB = 1_000_000;
 
-test("a copy that does not fit is given up, and is made when there is room", async () => {
+test("a transfer that does not fit is given up, and is repeated when there is space", async () => {
   const calm = { hosts: 4, zones: 0, shards: 1, voters: 3, faults: [], goneForever: false, balance: false };
   const run = new SystemRun(drawOptions(1, { ...calm, rttMs: 100, downAfterMs: 2_500, snapshotEntries: 0 }));
   await run.begin();

@@ -28,7 +28,7 @@ test("a silent host gets a voter of a new shard only if no other host can, and a
   assert.match(placed(world, 4), /^2 of 4 voters placed/);
 });
 
-test("a shard that was created while a host was down becomes whole when the host returns", () => {
+test("a shard that was created while a host was down gets all its members when the host returns", () => {
   const world = World.ready(3, [{}]);
   world.kill(1);
   world.run(3 * TIMING.downMs);

@@ -44,13 +44,13 @@ test("a drain, its dry run and a repair put all replicas of a host on the other 
   }
 });
 
-test("a host gets its next large copy while the members of the last ones are still being changed", () => {
+test("a host gets its next large transfer while the members of the last ones are still being changed", () => {
   const world = sites(200);
   world.kill(1);
   assert.ok(world.runUntil(() => world.state.operations.size === 3, 30_000));
 });
 
-test("a repair waits a minute for a host that finishes no copy, and a drain goes on waiting", () => {
+test("a repair waits a minute for a host that finishes no transfer, and a drain keeps waiting", () => {
   const [repaired, drained] = [sites(1e6), sites(1e6)];
   repaired.kill(1);
   drain(drained);

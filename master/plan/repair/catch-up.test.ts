@@ -5,7 +5,7 @@ import { CONFIG, TIMING } from "../../../test/sim/planner/planner-data-plane.js"
 import { World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard } from "../index.js";
 
-test("a copy that takes long is not given up as long as it makes progress", () => {
+test("a transfer that takes long is not given up as long as it makes progress", () => {
   const world = World.ready(4, [{}]);
   world.run(10_000);
   const members = new Set(world.shards.get(1)?.membership.voters.values());
@@ -30,7 +30,7 @@ test("a copy that takes long is not given up as long as it makes progress", () =
   assert.equal(failed(), 1, "without progress it is given up");
 });
 
-test("a short gap in the leader's reports does not restart the timeout of a stalled copy", () => {
+test("a short gap in the leader's reports does not restart the timeout of a stalled transfer", () => {
   const world = World.ready(5, [{}]);
   world.run(10_000);
   const { membership, leader } = world.shards.get(1) ?? assert.fail();

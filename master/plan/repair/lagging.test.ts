@@ -24,7 +24,7 @@ function notesAt(entries: number): string {
   return shardFindings({ view: world.view(), plan: world.lastPlan ?? assert.fail() }).shardNotes.join();
 }
 
-test("status names a new member that does not gain on the log, and none that gains slowly", () => {
+test("status names a new member that does not catch up with the log, but not one that catches up slowly", () => {
   assert.match(notesAt(45), /^shard 1: the new replica \d+ on h\d cannot catch up: it is \d+ entries behind/);
   assert.equal(notesAt(35), "");
 });

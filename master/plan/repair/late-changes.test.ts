@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 
-test("a voter on a dead host is not removed without a successor, as the host may return", () => {
+test("a voter on a dead host is not removed without a replacement, as the host may return", () => {
   const world = World.ready(3, [{}]);
   const { confirmed, dataSets } = world.state.shards.get(1) ?? assert.fail();
   const { voters, lineage, configChangeIndex: cci } = confirmed ?? assert.fail();

@@ -45,7 +45,7 @@ function strengthMs(world: World): number {
   return world.nowMs - fromMs;
 }
 
-test("strength returns without a copy: a non-voting member votes, and is replaced afterwards", () => {
+test("a lost vote is restored without a transfer: a non-voting member is promoted, and is replaced afterwards", () => {
   const world = loaded(6, { nonVotings: 1 });
   const [reader = 0] = shardOf(world).membership.nonVotings.keys();
   loseVoter(world);

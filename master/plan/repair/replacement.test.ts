@@ -77,7 +77,7 @@ const SHAPES: readonly (readonly [spec: Partial<ShardSpec>, lost: number, order:
 ];
 
 for (const [spec, lost, order] of SHAPES) {
-  test(`M9: ${JSON.stringify(spec)} loses ${lost}: ${order}; the newcomer may die as soon as it votes`, () => {
+  test(`M9: ${JSON.stringify(spec)} loses ${lost}: ${order}; the new member may die as soon as it votes`, () => {
     const [calm, struck] = [ready(spec), ready(spec)];
     for (const world of [calm, struck]) for (const hostId of followers(world).slice(0, lost)) kill(world, hostId);
     settled(calm);
@@ -92,7 +92,7 @@ for (const [spec, lost, order] of SHAPES) {
   });
 }
 
-test("a lost voter stays while its successor is not live", () => {
+test("a lost voter stays while its replacement is not live", () => {
   const world = ready();
   const [lost = ""] = followers(world);
   kill(world, lost);
@@ -131,7 +131,7 @@ test("a replacement can be canceled until the lost voter is removed", () => {
   assert.throws(() => checkNotHalfReplaced(world.state.view(), operationId), { code: "DL_ERR_REJECTED" });
 });
 
-test("a copy that may come from a diverged leader never votes, even if only the removal and promotion are left", () => {
+test("a new member whose snapshot may come from a diverged leader never votes, even at the last steps", () => {
   const world = ready({ voters: 5 });
   kill(world, followers(world)[0]);
   const { replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
@@ -172,7 +172,7 @@ for (const kind of ["replace", "move"] as const) {
   });
 }
 
-test("a draining host that returns before its voter is removed keeps it until the successor votes", () => {
+test("a draining host that returns before its voter is removed keeps it until the replacement votes", () => {
   const world = ready();
   const [old = ""] = followers(world);
   shardOf(world).commit += 3_000;
@@ -191,7 +191,7 @@ const UNHURRIED = {
 };
 
 for (const [name, order] of Object.entries(UNHURRIED)) {
-  test(`a voter that is lost during the ${name} is replaced first, by the copy that is under way`, () => {
+  test(`a voter that is lost during the ${name} is replaced first, by the new member that is catching up`, () => {
     const world = ready();
     shardOf(world).commit += 4_000;
     world.run(30_000);
@@ -205,7 +205,7 @@ for (const [name, order] of Object.entries(UNHURRIED)) {
   });
 }
 
-test("a successor that is cut off after the promotion leaves as soon as its host is failing", () => {
+test("a new member that is cut off after the promotion leaves as soon as its host is failing", () => {
   const world = ready();
   drain(world, followers(world)[0] ?? "");
   const { hostId, replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
@@ -217,7 +217,7 @@ test("a successor that is cut off after the promotion leaves as soon as its host
   assert.deepEqual([[...shardOf(world).membership.removed], world.violations], [[replicaId], []]);
 });
 
-test("a drained voter stays if its successor dies after the promotion", () => {
+test("a drained voter stays if its replacement dies after the promotion", () => {
   const world = ready();
   const [old = ""] = followers(world);
   drain(world, old);

@@ -30,7 +30,7 @@ function give(world: World): void {
   for (const command of commands) assert.equal(world.commit(command).code, "ok");
 }
 
-test("one copy begins the next lineage, also if the leading master changes; then the shard gets its members", () => {
+test("one restored replica begins the next lineage, also across a failover; then the shard gets its members", () => {
   const world = burnt();
   world.lose = (what) => what === "request";
   give(world);
@@ -52,7 +52,7 @@ test("one copy begins the next lineage, also if the leading master changes; then
   assert.deepEqual(new Set(named), new Set([1]), "the backup may be of an older lineage, so the request names it");
 });
 
-test("a member with data that returns before the copy is made goes on, and the restore ends", () => {
+test("a member with data that returns before the replica is restored continues, and the restore ends", () => {
   const world = burnt();
   world.lose = (what) => what === "request";
   give(world);

@@ -49,7 +49,7 @@ test("a keyspace begins with one shard for each host that can lead one", () => {
   assert.equal(count({}), 5);
 });
 
-test("it rests with as many shards as hosts, however hot one of them is", () => {
+test("it stops splitting at as many shards as hosts, however hot one of them is", () => {
   const world = worldWith(3, [1, 1, 1]);
   Object.assign(world.shards.get(2) ?? {}, { writesPerSecond: 100_000 });
   world.run(world.config.calmMs + 5_000);
@@ -66,7 +66,7 @@ test("with more hosts than shards it splits the shard with the most slots", () =
   assert.match(waiting(world), /waits for its window$/);
 });
 
-test("a host counts only when it has stayed", () => {
+test("a host counts only when it has been up for a while", () => {
   const world = worldWith(3, [1, 1, 1]);
   world.hosts.set("h4", new WorldHost("h4"));
   world.run(world.config.calmMs / 2);

@@ -108,7 +108,7 @@ test("a split waits for what excludes it, and the masters say what that is", () 
   }
 });
 
-test("waiting work and stored answers need room with either storage, and answers that are copied need more", () => {
+test("waiting work and stored answers need memory with either storage, and answers that are copied need more", () => {
   const g = new Growing();
   g.load = { diskSizeBytes: 1e12, diskFreeBytes: 1e12, heapLimitBytes: 512 * MB, heapLiveBytes: 250 * MB };
   for (const storage of ["memory", "disk"] as const) {
@@ -140,7 +140,7 @@ test("a host makes the children of one split at a time, even for different keysp
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
 });
 
-test("an operator may order a second split on the same hosts, if there is room for both", () => {
+test("an operator may request a second split on the same hosts, if they have capacity for both", () => {
   const g = new Growing(["main", "other"]);
   assert.equal(g.step(), "beginSplit");
   const { keyspaces, splits } = g.world.state;
@@ -178,7 +178,7 @@ test("a long pause is announced, and is accepted on request", () => {
   assert.equal(g.world.state.splits.get(1)?.children[1]?.firstSlot, 5_461, "after a third, for three equal shards");
 });
 
-test("a shard that does not get rid of its messages is thawed after the abort is recorded, and the next split waits", () => {
+test("a shard that cannot empty its outbox is thawed after the abort is recorded, and the next split waits", () => {
   const g = new Growing();
   assert.deepEqual([g.step(), g.step()], ["beginSplit", "freeze"]);
   g.split = { splitId: 2, phase: "draining" };
@@ -191,7 +191,7 @@ test("a shard that does not get rid of its messages is thawed after the abort is
   assert.equal(g.step(), "beginSplit");
 });
 
-test("a split that has begun goes on during a backup, which waits for it, and while the scheduler is paused", () => {
+test("a split that has begun continues during a backup, which waits for it, and while the scheduler is paused", () => {
   const early = new Growing();
   early.step();
   early.view = { isBackingUp: true };
