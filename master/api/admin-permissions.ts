@@ -52,7 +52,7 @@ export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
   confirmRecovery: "admin",
 };
 
-interface HostOrder {
+interface HostStateRequest {
   readonly wanted: string;
   readonly force: boolean;
   readonly dryRun: boolean;
@@ -62,6 +62,6 @@ interface HostOrder {
  * After a forced removal the members on the host count as lost, and the host can never return. So it requires the role
  * admin. Throws DL_ERR_PERMISSION_DENIED.
  */
-export function checkForce({ wanted, force, dryRun }: HostOrder, { metadata }: CallContext): void {
+export function checkForce({ wanted, force, dryRun }: HostStateRequest, { metadata }: CallContext): void {
   if (wanted === "removed" && force && !dryRun) demandRole(metadata, "admin", "removing hosts by force");
 }

@@ -50,7 +50,7 @@ import { setShardDefaults } from "./shard-defaults.js";
 import { splitShard } from "./split-shard.js";
 
 /** Timeout of dashboard queries that are forwarded to the leader. */
-const LOOK_TIMEOUT_MS = 5_000;
+const QUERY_TIMEOUT_MS = 5_000;
 
 export interface AdminServiceOptions {
   readonly env: Env;
@@ -105,13 +105,13 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
     guard?.close();
     await closeServer(server);
   };
-  const lookHere = async (question: string): Promise<string> => {
+  const queryDashboard = async (question: string): Promise<string> => {
     const own = leadingOf(master);
     if (own !== undefined) return await look(dashboardContextOf(master, own), question);
-    const context = { signal: AbortSignal.timeout(LOOK_TIMEOUT_MS), metadata: new Metadata() };
+    const context = { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS), metadata: new Metadata() };
     return (await forwarder.forward(MASTER_SERVICE.look, { question }, context)).json;
   };
-  return { address, look: lookHere, close };
+  return { address, look: queryDashboard, close };
 }
 
 function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
@@ -140,12 +140,12 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         }
       }
       const counts = own && (await master.slicer.run(shardCounts(own.view, own.plan), "urgent"));
-      const room = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
+      const capacity = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own ? (await master.slicer.run(keyspaceFigures(own.view), "urgent")).map(summaryOf) : [];
       return {
-        ...statusOf(master, version, { leading: own, counts, room, why: "" }),
+        ...statusOf(master, version, { leading: own, counts, capacity, why: "" }),
         natsServers,
         ...spares,
         keyspaces,
@@ -169,13 +169,13 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     look: forwarder.atLeader(MASTER_SERVICE.look, leading, async ({ question }, own) => {
       return { json: await look(dashboardContextOf(master, own), question) };
     }),
-    ...orders(options, forwarder, leading),
+    ...mutatingHandlers(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
     ...ownCalls(master, options.backupDir),
   };
 }
 
-type Orders =
+type MutatingCalls =
   | "cancelOperation"
   | "holdShard"
   | "moveReplica"
@@ -200,11 +200,11 @@ type Orders =
   | "deleteKeyspace";
 
 /** Calls that change something. */
-function orders(
+function mutatingHandlers(
   { env, master, settings }: AdminServiceOptions,
   forwarder: Forwarder,
   leading: () => LeaderState | undefined,
-): Pick<Handlers<typeof MASTER_SERVICE>, Orders> {
+): Pick<Handlers<typeof MASTER_SERVICE>, MutatingCalls> {
   const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
   const sure = (own: LeaderState): AdminContext => {
     checkConfirmed(own.view);

@@ -36,7 +36,7 @@ interface HostStateRequest extends Audit {
   readonly force: boolean;
 }
 
-interface Order {
+interface HostChange {
   readonly commands: readonly Command[];
   readonly plan: readonly string[];
   /** Why the request is refused unless forced; empty = it is safe. */
@@ -51,7 +51,7 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   const hosts = chosenHosts(context.view, given);
   if (Object.keys(request.labels).length > 0)
     throw invalid("labels cannot be set by this request: set them in the host's configuration");
-  const { commands, plan, against } = await context.master.slicer.run(orderOf(context, request, hosts), "urgent");
+  const { commands, plan, against } = await context.master.slicer.run(changeOf(context, request, hosts), "urgent");
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
   const lines =
@@ -79,7 +79,7 @@ export function chosenHosts(view: PlanView, hostIds: readonly string[]): Chosen 
   });
 }
 
-function* orderOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
   switch (request.wanted) {
     case "none":
       return backInUse(context, request, hosts);
@@ -94,7 +94,7 @@ function* orderOf(context: AdminContext, request: HostStateRequest, hosts: Chose
   }
 }
 
-function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chosen): Order {
+function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chosen): HostChange {
   const reason = auditText(request);
   const atMs = env.wallClockMs();
   const drained = hosts.filter((h) => h.draining).map((h) => h.hostId);
@@ -110,7 +110,7 @@ function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chos
   return { commands, plan, against: "" };
 }
 
-function* maintenance({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+function* maintenance({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
   const { durationMs } = request;
   if (durationMs < 1 || durationMs > MAINTENANCE_MAX_MS) {
     throw invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
@@ -134,7 +134,7 @@ function inMaintenance(view: PlanView): HostId[] {
   return now.map((h) => h.hostId);
 }
 
-function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
   const hostIds = hosts.map((h) => h.hostId);
   const reason = auditText(request);
   const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
@@ -172,7 +172,7 @@ function againstDrain({ blocked, short: full }: DrainForecast): string {
   return texts.join("; ");
 }
 
-function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
+function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
   const reason = auditText(request);
   const atMs = env.wallClockMs();
   const commands = hosts.map(({ hostId }): Command => ({ kind: "removeHost", hostId, reason, atMs }));

@@ -2,7 +2,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { retirementOf, slotsByShard } from "../db/index.js";
-import { orderHalving } from "../plan/index.js";
+import { planRequestedSplit } from "../plan/index.js";
 import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
@@ -34,7 +34,7 @@ export async function splitShard({ master, view }: AdminContext, request: SplitR
   if (keyspace === undefined) {
     throw new OpError("DL_ERR_REJECTED", `shard ${shardId} belongs to no keyspace, so it has no slots to split`);
   }
-  const { command, expectedPauseMs, lines, against } = orderHalving(view, {
+  const { command, expectedPauseMs, lines, against } = planRequestedSplit(view, {
     keyspace,
     shardId,
     reason: auditText(request),

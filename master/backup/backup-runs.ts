@@ -242,12 +242,12 @@ export async function pruneIncomplete(files: Files, base: string, made: NewRun):
     ...runs.filter(({ name }) => name === made.name),
     ...runs.filter(({ name }) => name !== made.name),
   ];
-  const [present, sound] = [new Set<string>(), new Set<string>()];
+  const [present, intact] = [new Set<string>(), new Set<string>()];
   const pruned: string[] = [];
   let kept = 0;
   for (const run of newestFirst) {
     const isCounted = !run.complete && run.mastersOnly === made.mastersOnly;
-    const isReplaced = run.present.every((name) => present.has(name)) && run.sound.every((name) => sound.has(name));
+    const isReplaced = run.present.every((name) => present.has(name)) && run.intact.every((name) => intact.has(name));
     if (isCounted && isReplaced && kept >= made.keep) {
       await run.remove();
       pruned.push(run.name);
@@ -255,14 +255,14 @@ export async function pruneIncomplete(files: Files, base: string, made: NewRun):
     }
     if (isCounted) kept += 1;
     for (const name of run.present) present.add(name);
-    for (const name of run.sound) sound.add(name);
+    for (const name of run.intact) intact.add(name);
   }
   return pruned;
 }
 
-/** Oldest first. `present` are the names of a run's exports, and `sound` those that its manifest vouches for. */
+/** Oldest first. `present` are the names of a run's exports, and `intact` those that its manifest vouches for. */
 async function runsIn(files: Files, base: string) {
-  const runs: (StoredRun & { readonly present: readonly string[]; readonly sound: readonly string[] })[] = [];
+  const runs: (StoredRun & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
   for (const name of (await files.list(base)).filter(isRunName)) {
     const directory = path.join(base, name);
     const manifest = await readManifest(files, directory);
@@ -272,9 +272,9 @@ async function runsIn(files: Files, base: string) {
     const mastersOnly = (manifest ?? (await readStarted(files, directory)))?.mastersOnly ?? !hasData;
     const saved = (manifest?.entries ?? []).filter(({ error }) => error === "").map((e) => exportName(e.shardId));
     // A removal that was interrupted may have left the manifest.
-    const sound = saved.filter((one) => names.has(one));
-    const complete = manifest?.failed === false && sound.length === manifest.entries.length;
-    runs.push({ name, mastersOnly, complete, present, sound, remove: () => files.remove(directory).then(() => true) });
+    const intact = saved.filter((one) => names.has(one));
+    const complete = manifest?.failed === false && intact.length === manifest.entries.length;
+    runs.push({ name, mastersOnly, complete, present, intact, remove: () => files.remove(directory).then(() => true) });
   }
   return runs;
 }

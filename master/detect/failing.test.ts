@@ -25,7 +25,7 @@ test("a host that has lately kept failing is believed about a silent peer, but n
   const nowMs = TIMING.steadyMs + TIMING.downMs;
   const absences = [0, nowMs].map((reportedMs) => {
     const witness = new TrackedHost("witness", TIMING, 0, 0);
-    witness.failureHistory.noteCrash(0, 1);
+    witness.failureHistory.recordCrash(0, 1);
     witness.fail(1);
     assert.deepEqual([witness.fails(nowMs), witness.isAvoided(nowMs)], [false, true]);
     const target = Object.assign(new TrackedHost("target", TIMING, 0, 0), { reportedMs });

@@ -45,11 +45,11 @@ export function updateFailingHosts(
   timing: DetectTiming,
   nowMs: number,
 ): readonly HostId[] {
-  const lapsing = hosts.filter(
+  const troubled = hosts.filter(
     ({ failureHistory, isolation }) => nowMs - failureHistory.lastMs <= timing.steadyMs || isolation !== "",
   );
-  if (lapsing.length === 0) return [];
-  const members = lapsing.filter(({ registered }) => registered?.removed !== true);
+  if (troubled.length === 0) return [];
+  const members = troubled.filter(({ registered }) => registered?.removed !== true);
   const unsteady = members.filter(
     (host) => host.failureHistory.isUnsteady(nowMs) || (host.isCutOff(nowMs) && host.reporting),
   );
@@ -61,8 +61,8 @@ export function updateFailingHosts(
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
   // An isolated host was believed until its isolation was known.
-  const isolated = new Set(lapsing.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
-  for (const host of lapsing.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
+  const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
+  for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);
     if (reportedBy.length === 0 || reportedBy.some((hostId) => !isolated.has(hostId))) host.fail(nowMs);
   }

@@ -64,7 +64,7 @@ export class FailureHistory {
     return last.fromMs > this.#crashingSinceMs ? this.#crashingSinceMs : undefined;
   }
 
-  noteCrash(fromMs: number, toMs: number): void {
+  recordCrash(fromMs: number, toMs: number): void {
     this.#crashes = this.#recent(this.#crashes, toMs);
     if (this.#crashes.length === 0) this.#crashingSinceMs = fromMs;
     this.#crashes.push({ fromMs, toMs });

@@ -209,7 +209,7 @@ export class TrackedHost {
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
     // If this master could not hear for a while, it may have missed the announcement.
-    else if (this.heard && !this.inMaintenance) this.failureHistory.noteCrash(this.reportedMs, nowMs);
+    else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 
   /** The peers that have missed it lately. */

@@ -6,7 +6,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { DetectTiming, FailureDetector } from "../detect/index.js";
-import { handOverToNext, type Store } from "../members/index.js";
+import { type Store, transferToNextMaster } from "../members/index.js";
 
 export interface CutOffMasterOptions {
   readonly env: Pick<Env, "now" | "logger">;
@@ -34,7 +34,7 @@ export class CutOffMaster {
     if (!store.leadership().leading || nowMs - this.#deafAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
     if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
     this.#usefulAtMs = nowMs;
-    handOverToNext(store).then(
+    transferToNextMaster(store).then(
       (to) =>
         to !== undefined &&
         env.logger.warn({ to }, "this master is not receiving the hosts' reports, so it has transferred leadership"),

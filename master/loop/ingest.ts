@@ -84,7 +84,7 @@ export class Ingest {
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
   /** Time of the last delta that a host of an older version sent before its first full report. */
-  #olderStrangerMs = Number.NEGATIVE_INFINITY;
+  #olderUnreportedMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: IngestOptions) {
     this.#options = options;
@@ -99,8 +99,8 @@ export class Ingest {
    * The highest feature level that hosts allow of which the image has no report yet, because they have sent only deltas
    * in the last `withinMs`.
    */
-  levelOfStrangers(withinMs: number): number {
-    return this.#options.env.now() - this.#olderStrangerMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
+  levelOfUnreportedHosts(withinMs: number): number {
+    return this.#options.env.now() - this.#olderUnreportedMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
   }
 
   start(): void {
@@ -201,7 +201,7 @@ export class Ingest {
     this.#pulls.delete(info.hostId);
     if (!reports.takesDelta(info)) {
       reports.onStranger(info);
-      if (info.featureLevel < FEATURE_LEVEL) this.#olderStrangerMs = env.now();
+      if (info.featureLevel < FEATURE_LEVEL) this.#olderUnreportedMs = env.now();
       this.#incomplete.add(info.hostId);
       this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });
       return;

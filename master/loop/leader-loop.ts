@@ -115,7 +115,7 @@ export class LeaderLoop {
   #planMs = 0;
   #isAdvancing = false;
   /** The next plan starts after `GATHER_MS`, because the last one committed commands. Never twice in a row. */
-  #goesOn = false;
+  #plansAgainSoon = false;
 
   constructor(options: LoopOptions) {
     this.#options = options;
@@ -182,7 +182,7 @@ export class LeaderLoop {
   #restMs(): number {
     // Each cycle publishes the new hosts to all hosts.
     if (this.#intake.isOn) return this.#options.cycleMs;
-    if (this.#goesOn) return GATHER_MS;
+    if (this.#plansAgainSoon) return GATHER_MS;
     if (this.#isFounding()) return FOUNDING_MS;
     const mostMs = Math.max(this.#options.cycleMs, this.#planMs);
     const factor = this.#isAdvancing ? REST_WHILE_ADVANCING : REST;
@@ -222,8 +222,8 @@ export class LeaderLoop {
   async #cycle(): Promise<void> {
     const { store, detector, env, cycleMs } = this.#options;
     const { leading, term } = store.leadership();
-    const wentOn = this.#goesOn;
-    this.#goesOn = false;
+    const isFollowUp = this.#plansAgainSoon;
+    this.#plansAgainSoon = false;
     detector.onLeadership(leading, env.now());
     if (!leading) {
       this.#follow();
@@ -239,7 +239,7 @@ export class LeaderLoop {
     if (view === undefined) return;
     this.#log.write(view.db, env.now());
     await this.#raiseFeatureLevel(view);
-    if (this.#intake.look(view, this.#options.reports.counts, this.#plan !== undefined)) {
+    if (this.#intake.update(view, this.#options.reports.counts, this.#plan !== undefined)) {
       await this.#record(planHosts(view), []);
       this.#options.onCycle();
       return;
@@ -250,8 +250,8 @@ export class LeaderLoop {
     detector.onCoverage(plan.coverage.led, plan.coverage.shards, view.detector.connected && view.observeOnly === "");
     const { dispatcher, config, onStep, onCycle } = this.#options;
     // After a stall the observations behind this plan may be outdated.
-    const stoodStill = detector.gapsUntil(env.now()) !== gaps;
-    if (this.fence === undefined || (stoodStill && env.now() - startMs > config.memberSilentMs)) return;
+    const hasStalled = detector.gapsUntil(env.now()) !== gaps;
+    if (this.fence === undefined || (hasStalled && env.now() - startMs > config.memberSilentMs)) return;
     this.#plan = plan;
     this.#memory = plan.memory;
     this.#isAdvancing = view.db.operations.size > 0 && plan.actions.length > 0;
@@ -261,7 +261,7 @@ export class LeaderLoop {
     const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
     const recorded = await this.#record(plan.actions, news);
     this.#again ||= recorded > 0 || this.#isFounding();
-    this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
+    this.#plansAgainSoon = recorded > 0 && !isFollowUp && this.#planMs <= cycleMs;
     onStep("recorded");
     this.#watchSpread(view);
     onCycle();
@@ -395,10 +395,13 @@ export class LeaderLoop {
   async #makePlan(view: PlanView): Promise<Plan> {
     const { env, reports, slicer } = this.#options;
     const startMs = env.now();
-    const look = this.#dirtyShards.look(view, reports.takeChanged());
+    const shardsToCheck = this.#dirtyShards.shardsToCheck(view, reports.takeChanged());
     const seed = env.random.int(0x7fffffff);
     const { waiting } = this.#dirtyShards;
-    const plan = await slicer.run(planSliced({ ...view, look, waiting }, view.detector.effectiveMs, seed), "urgent");
+    const plan = await slicer.run(
+      planSliced({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, seed),
+      "urgent",
+    );
     this.#planMs = env.now() - startMs;
     this.#dirtyShards.settle(plan);
     return plan;

@@ -14,7 +14,7 @@ export interface Fence {
   readonly lineage: number;
 }
 
-export interface StandingOptions {
+export interface LeadershipProofOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly store: Pick<Store, "leadership" | "catchUp" | "lineage">;
   readonly detector: Pick<FailureDetector, "gapsUntil">;
@@ -23,14 +23,14 @@ export interface StandingOptions {
 const PROOF_INTERVAL_MS = 200;
 
 export class LeadershipProof {
-  readonly #options: StandingOptions;
+  readonly #options: LeadershipProofOptions;
   #timer: TimerHandle | undefined;
   #taken: Fence | undefined;
   /** The detector's count of gaps (stalls) at the last confirmation of the leadership. */
   #provenGaps = -1;
   #proving = false;
 
-  constructor(options: StandingOptions) {
+  constructor(options: LeadershipProofOptions) {
     this.#options = options;
   }
 

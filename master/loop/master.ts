@@ -327,9 +327,9 @@ export class Master {
     this.#ingest.start();
     this.loop.start();
     const { env, timing } = this.options;
-    const deafLeader = new CutOffMaster({ env, store: this.store, detector: this.detector, timing });
+    const cutOffMaster = new CutOffMaster({ env, store: this.store, detector: this.detector, timing });
     this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
-      deafLeader.poll();
+      cutOffMaster.poll();
       this.#lookForFault();
     });
     this.#registryTimer = env.timers.every(REGISTRY_INTERVAL_MS, () => {
@@ -349,7 +349,7 @@ export class Master {
 
   #raiseFeatureLevel(hostsLevel: number): Promise<void> {
     const { env, timing } = this.options;
-    const level = Math.min(hostsLevel, this.#ingest.levelOfStrangers(timing.suspectMs));
+    const level = Math.min(hostsLevel, this.#ingest.levelOfUnreportedHosts(timing.suspectMs));
     return raiseFeatureLevel(this.store, this.members(), level, env.wallClockMs());
   }
 
@@ -359,7 +359,7 @@ export class Master {
     void this.certificates.refresh();
     const view = this.loop.view();
     this.#versionLog.write(view);
-    this.silentHosts.look(view);
+    this.silentHosts.poll(view);
     this.#apiTransfers.send(view, this.loop.lastPlan);
   }
 

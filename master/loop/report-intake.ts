@@ -22,7 +22,7 @@ export class ReportIntake {
   #wasReading = false;
   #isOn = false;
 
-  /** The result of the last `look`. */
+  /** The result of the last `update`. */
   get isOn(): boolean {
     return this.#isOn;
   }
@@ -35,7 +35,7 @@ export class ReportIntake {
   }
 
   /** Called once in each cycle. `hasPlanned`: this leadership has made a plan. */
-  look({ db, detector, config }: PlanView, { reported, strangers }: ReportCounts, hasPlanned: boolean): boolean {
+  update({ db, detector, config }: PlanView, { reported, strangers }: ReportCounts, hasPlanned: boolean): boolean {
     if (reported !== this.#reported) this.#grewMs = detector.effectiveMs;
     this.#reported = reported;
     const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");

@@ -57,7 +57,7 @@ export class SilentHosts {
   }
 
   /** Asks the silent hosts whose turn it is. Must be called in each cycle of a leader. */
-  look(view: PlanView | undefined): void {
+  poll(view: PlanView | undefined): void {
     if (view === undefined) return;
     const { reportIntervalMs, suspectMs } = view.config.timing;
     const nowMs = this.#options.env.now();

@@ -6,12 +6,12 @@ export { identify, type KnownMasters, type MasterMember } from "./identify.js";
 export { MasterCertificates } from "./master-certificates.js";
 export {
   addMaster,
-  handOverToNext,
   type MasterState,
   mastersOf,
   planAdd,
   planRemove,
   removeMaster,
+  transferToNextMaster,
 } from "./master-members.js";
 export { MasterPeers, type PeerAnswer } from "./master-peers.js";
 export { SPARE_POLL_MS, SpareMasters } from "./spare-masters.js";

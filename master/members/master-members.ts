@@ -177,7 +177,7 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
 }
 
 /** On the leader: transfers its leadership to the next voter that it hears, in the order of ids, and returns that one. */
-export async function handOverToNext(store: Store): Promise<ReplicaId | undefined> {
+export async function transferToNextMaster(store: Store): Promise<ReplicaId | undefined> {
   const { progress, membership, replicaId } = store.info();
   const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
   const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
@@ -195,7 +195,7 @@ export async function removeMaster(store: Store, raftAddress: string): Promise<M
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
   if (change.replicaId === store.replicaId) {
-    await handOverToNext(store);
+    await transferToNextMaster(store);
     throw new OpError(
       "DL_ERR_NOT_LEADER",
       `master ${change.replicaId} transferred leadership, because it is being removed`,

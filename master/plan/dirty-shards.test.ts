@@ -19,14 +19,14 @@ test("settled shards are skipped when hosts return from a silence, but not when 
   const dirtyShards = new DirtyShards(0);
   const view = world.view();
   const nothing = new Set<number>();
-  assert.equal(dirtyShards.look(view, nothing), undefined, "at first everything");
+  assert.equal(dirtyShards.shardsToCheck(view, nothing), undefined, "at first everything");
   const all = plan(view, view.detector.effectiveMs, 1);
   dirtyShards.settle(all);
   assert.deepEqual(all.open, []);
   const looks = (["Suspect", "Up", "Refused"] as const).map((state) => {
-    const look = dirtyShards.look(withState(view, state), nothing);
+    const shardsToCheck = dirtyShards.shardsToCheck(withState(view, state), nothing);
     dirtyShards.settle({ ...all, open: [] });
-    return look?.length;
+    return shardsToCheck?.length;
   });
   assert.deepEqual(looks, [0, 0, SHARDS]);
 });
@@ -37,7 +37,7 @@ test("all shards are checked in turn, whatever happened", () => {
   world.run(60_000);
   const dirtyShards = new DirtyShards();
   const view = world.view();
-  dirtyShards.look(view, new Set());
+  dirtyShards.shardsToCheck(view, new Set());
   dirtyShards.settle({ ...plan(view, view.detector.effectiveMs, 1), open: [] });
-  assert.equal(dirtyShards.look(view, new Set())?.length, SHARDS);
+  assert.equal(dirtyShards.shardsToCheck(view, new Set())?.length, SHARDS);
 });

@@ -53,11 +53,11 @@ export class DirtyShards {
   }
 
   /** Returns the value for PlanView.look. `changed`: shards whose reports have changed since the last call. */
-  look(view: PlanView, changed: ReadonlySet<ShardId>): readonly ShardId[] | undefined {
+  shardsToCheck(view: PlanView, changed: ReadonlySet<ShardId>): readonly ShardId[] | undefined {
     const { db } = view;
     const before = this.#db;
     this.#db = db;
-    this.#lookAtHosts(view);
+    this.#markChangedHosts(view);
     this.#all ||= before === undefined || isMany(changed.size + this.#open.size, db);
     if (this.#all || before === undefined) return undefined;
     for (const shardId of changed) this.#open.add(shardId);
@@ -71,7 +71,7 @@ export class DirtyShards {
     return [...this.#open].sort(compareInTable);
   }
 
-  /** Takes the result of the plan that was made for the shards returned by `look`. */
+  /** Takes the result of the plan that was made for the shards returned by `shardsToCheck`. */
   settle({ open, waiting }: Plan): void {
     if (open === undefined || this.#db === undefined) return;
     this.#open.clear();
@@ -80,7 +80,7 @@ export class DirtyShards {
     if (!this.#all) for (const shardId of open) this.#open.add(shardId);
   }
 
-  #lookAtHosts(view: PlanView): void {
+  #markChangedHosts(view: PlanView): void {
     const { db, detector, reports } = view;
     const current = new CurrentReports(view);
     for (const [hostId, seen] of detector.hosts) {

@@ -37,7 +37,7 @@ export {
 } from "./repair/survivors.js";
 export { findReplacementHosts } from "./replacement-hosts.js";
 export { countOversized, firstShardCount, largeShards } from "./split/auto-shards.js";
-export { explainGrowth, forecastGrowth, orderHalving } from "./split/growth.js";
+export { explainGrowth, forecastGrowth, planRequestedSplit } from "./split/growth.js";
 export { unknownParentOf } from "./split/unknown-split.js";
 export {
   derivePlanConfig,

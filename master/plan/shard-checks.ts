@@ -45,12 +45,12 @@ export class ShardChecks {
 
   *checkAll(): Sliced<void> {
     const { view, nowMs, mayPlan } = this.#ctx;
-    for (const shard of lookedAt(view)) {
+    for (const shard of recordsToCheck(view)) {
       yield;
       this.#check(shard);
     }
-    if (view.look === undefined || view.waiting === undefined || view.waiting.size === 0) return;
-    const checked = new Set(view.look);
+    if (view.shardsToCheck === undefined || view.waiting === undefined || view.waiting.size === 0) return;
+    const checked = new Set(view.shardsToCheck);
     const unchanged = [...view.waiting].filter(([shardId]) => !checked.has(shardId));
     unchanged.sort(([, a], [, b]) => a.checkedMs - b.checkedMs);
     for (const [at, [shardId, last]] of unchanged.entries()) {
@@ -133,9 +133,9 @@ function needsSilentMachine({ db, detector, config }: PlanView, membership: Memb
   return new Set(silent.map((hostId) => db.hosts.get(hostId)?.labels["machine"] || hostId)).size === 1;
 }
 
-function* lookedAt({ look, db }: PlanView): Generator<ShardRecord> {
-  if (look === undefined) yield* db.shards.values();
-  for (const shardId of look ?? []) {
+function* recordsToCheck({ shardsToCheck, db }: PlanView): Generator<ShardRecord> {
+  if (shardsToCheck === undefined) yield* db.shards.values();
+  for (const shardId of shardsToCheck ?? []) {
     const shard = db.shards.get(shardId);
     if (shard !== undefined) yield shard;
   }

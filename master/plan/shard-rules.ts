@@ -181,7 +181,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
     return { wantedOperation: undefined, ...continueRestore(ctx, facts, operation) };
   }
   const hold = ctx.holdOf(shard);
-  if (!ctx.mayPlan || (hold !== undefined && operation !== undefined && !goesOnWhileHeld(operation, facts))) {
+  if (!ctx.mayPlan || (hold !== undefined && operation !== undefined && !continuesWhileHeld(operation, facts))) {
     const doing = operation === undefined ? "" : `operation ${operation.operationId} ${operation.kind} is paused`;
     return { actions: [], doing, waiting: ctx.mayPlan && hold ? [hold] : ctx.restraints, wantedOperation: undefined };
   }
@@ -208,7 +208,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
  * While a shard is held, only its creation continues, and the removal of a non-voting member that a canceled operation
  * left.
  */
-function goesOnWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
+function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
   const target = steps[0]?.targets[0];
   if (kind !== "remove" || target === undefined) return kind === "create";
   return facts?.membership.voters.has(target.replicaId) === false;

@@ -96,8 +96,8 @@ export interface PlanView {
   readonly masterTerm: Term;
   readonly memory: PlanMemory;
   /** Shards to check (see dirty-shards.ts), in table order. Undefined: check all. */
-  readonly look?: readonly ShardId[] | undefined;
-  /** `Plan.waiting` of the last plan. It must accompany `look`, which leaves these shards out. */
+  readonly shardsToCheck?: readonly ShardId[] | undefined;
+  /** `Plan.waiting` of the last plan. It must accompany `shardsToCheck`, which leaves these shards out. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
    * If not empty, the reason why this master only observes and records, and sends no requests (see BootstrapGuard in

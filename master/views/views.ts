@@ -46,12 +46,12 @@ interface StatusContext {
   readonly leading: LeaderState | undefined;
   /** Undefined if another master leads. */
   readonly counts: ShardCounts | undefined;
-  readonly room?: CapacityNotes | undefined;
+  readonly capacity?: CapacityNotes | undefined;
   /** Why the leader could not be asked. */
   readonly why: string;
 }
 
-export function statusOf(master: Master, version: string, { leading, counts, room, why }: StatusContext) {
+export function statusOf(master: Master, version: string, { leading, counts, capacity, why }: StatusContext) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
   const { replicaId } = master;
   const { lineage, configChangeIndex } = master.store.info();
@@ -78,8 +78,8 @@ export function statusOf(master: Master, version: string, { leading, counts, roo
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     hostNotes: leading === undefined ? [] : hostFaults(leading.view).lines,
     overloadNotes: leading === undefined ? [] : overloadNotes(leading.view),
-    heapNotes: room?.heap.lines ?? [],
-    diskNotes: room?.disk.lines ?? [],
+    heapNotes: capacity?.heap.lines ?? [],
+    diskNotes: capacity?.disk.lines ?? [],
     networkNotes: [
       ...networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
       ...unreachedNotes(leading === undefined ? [] : explainUnreached(leading.view)),

@@ -62,7 +62,7 @@ export function* overview(dashboard: DashboardContext): Sliced<object> {
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
-  const room = yield* capacityNotes(view, plan);
+  const capacity = yield* capacityNotes(view, plan);
   const { backup, certificates } = dashboard.protection?.() ?? {};
   return {
     backup: backup && pick(backup, "text", "needsAttention"),
@@ -72,8 +72,8 @@ export function* overview(dashboard: DashboardContext): Sliced<object> {
     ...shardFindings(dashboard),
     hostNotes: hostFaults(view).lines,
     overloadNotes: overloadNotes(view),
-    heapNotes: room.heap.lines,
-    diskNotes: room.disk.lines,
+    heapNotes: capacity.heap.lines,
+    diskNotes: capacity.disk.lines,
     shardCounts: counts,
     hostCounts: hostCounts(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),

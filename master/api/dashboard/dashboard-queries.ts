@@ -69,7 +69,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "keyspaces":
       return yield* getKeyspacePanel(dashboard, params.get("name"));
     case "settings":
-      return { settings: settingsLook(dashboard.view) };
+      return { settings: settingsShown(dashboard.view) };
     case "operations":
       return getOperationPanel(dashboard);
     case "events":
@@ -102,7 +102,7 @@ interface Setting {
 }
 
 /** Dashboard query about the limits and times that the masters use for repair and balancing at the moment. */
-function settingsLook({ db, config }: PlanView): readonly Setting[] {
+function settingsShown({ db, config }: PlanView): readonly Setting[] {
   const { repairsMax, repairsPerHostMax } = db.limits;
   const { movesMax, movesPerHostMax, transfersMax, calmMs, coolMs, timing } = config;
   const count = (text: string, value: number): Setting => ({ text, value, unit: "" });

@@ -133,7 +133,7 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newMember.replicaId);
   if (promoted) return whyEndAfterPromotion(running, newMember, oldMember);
   if (facts.membership.removed.has(newMember.replicaId)) return { state: "failed", note: "the new member was removed" };
-  const unfit = newcomerUnfit(running, newMember);
+  const unfit = endIfNewMemberUnfit(running, newMember);
   if (unfit !== undefined) return unfit;
   if (isLedByDiverged(running.ctx, facts)) {
     return { state: "failed", note: "it may be a copy of a replica whose state differs" };
@@ -214,7 +214,7 @@ function whyNotWitness(
     : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
-function newcomerUnfit(running: RunningOperation, newMember: ReplicaPlace): OperationEnd | undefined {
+function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
   const host = ctx.view.db.hosts.get(newMember.hostId);
   const member = memberOf(facts, newMember);
@@ -307,7 +307,7 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
     case "remove": {
       const refusal = guardStep(facts, { kind: "remove", replicaId });
       if (refusal !== undefined) return waiting(doing, refusal);
-      const first = handOverFirst(running, leader, replicaId);
+      const first = moveLeaderBeforeRemoval(running, leader, replicaId);
       if (first !== undefined) return first;
       return ask(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
@@ -320,7 +320,11 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
  * A leader hands over its shard before it is removed, so that the shard needs no election. After some time it is
  * removed anyway.
  */
-function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId: ReplicaId): Outcome | undefined {
+function moveLeaderBeforeRemoval(
+  running: RunningOperation,
+  leader: LeaderClaim,
+  replicaId: ReplicaId,
+): Outcome | undefined {
   const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeRemoval")) return undefined;
@@ -332,7 +336,7 @@ function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId
  * The leader sends the copy, and a new leader would begin it again. So before a large copy the leadership leaves a host
  * that is taken out of use or slow. After some time the copy begins anyway.
  */
-function handOverBeforeCopy({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
+function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
   const why = ctx.evacuationReason(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
@@ -375,7 +379,7 @@ function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
-  const first = witness ? undefined : (handOverBeforeCopy(running) ?? changeSender(running));
+  const first = witness ? undefined : (moveLeaderBeforeSnapshot(running) ?? changeSender(running));
   if (first !== undefined) return first;
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }

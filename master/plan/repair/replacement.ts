@@ -16,7 +16,7 @@ import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { Wait } from "../waits.js";
-import { whyNoSuccessor } from "./stalled.js";
+import { whyCannotReplaceYet } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
 export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolean {
@@ -40,7 +40,7 @@ export function stepToTake(
   if (!newMember.live && (promotion !== undefined || old.live)) {
     return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }
-  const early = whyNoSuccessor(newMember, old);
+  const early = whyCannotReplaceYet(newMember, old);
   if (early !== undefined) return { wait: early };
   if (promotion === undefined) return current;
   if (!promotionRaisesQuorum(facts)) return promotion;

@@ -39,7 +39,7 @@ export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): rea
 }
 
 /** Why the newcomer cannot take the place of the old member yet; undefined = it can. */
-export function whyNoSuccessor(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
+export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
     return undefined;
   return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };

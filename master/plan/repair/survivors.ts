@@ -98,21 +98,21 @@ export function lossOf(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): 
   if (membership === undefined) return no("it never had a leader: delete it and create it again", true);
   const facts = shardFacts(ctx, shard, membership);
   if (facts.leader !== undefined || facts.toConfirm !== undefined) return no("it has a leader", true);
-  const standings = facts.members.map((member) => asked(ctx, shard, standingOf(ctx, facts, member)));
-  const voting = standings.filter((s) => s.member.role !== "nonVoting");
+  const statuses = facts.members.map((member) => withProbeResult(ctx, shard, statusOf(ctx, facts, member)));
+  const voting = statuses.filter((s) => s.member.role !== "nonVoting");
   if (voting.filter((s) => s.state === "here").length >= facts.quorum) {
     return no(`${facts.quorum} of ${voting.length} voting members are available, which is a quorum`, true);
   }
-  const lost = standings.flatMap((s) => s.lost ?? []);
+  const lost = statuses.flatMap((s) => s.lost ?? []);
   const running = lost.filter((m) => m.runs && !givenUp.has(m.hostId));
   if (running.length > 0) {
     const texts = running.map((m) => `replica ${m.replicaId} on ${m.hostId} is not lost: ${m.why}`);
     const todo = "restore the connection to NATS, or switch the host off";
     return { code: "DL_ERR_UNSAFE", text: `shard ${shardId}: ${texts.join("; ")}; ${todo}`, over: true };
   }
-  const unsure = standings.filter((s) => s.state === "unsure").map((s) => s.why);
+  const unsure = statuses.filter((s) => s.state === "unsure").map((s) => s.why);
   if (unsure.length > 0) return no(unsure.join("; "));
-  const survivors = standings.flatMap((s) => s.survivor ?? []).sort(compareSurvivors);
+  const survivors = statuses.flatMap((s) => s.survivor ?? []).sort(compareSurvivors);
   const [best] = survivors;
   if (best === undefined) {
     return { ...no("no member with data is left: drumline restore brings it back from a backup", true), allLost: lost };
@@ -160,7 +160,7 @@ function commitOf(ctx: PlanContext, shardId: ShardId, { hostId, replicaId }: Mem
   return ctx.view.reports.replicaOn(hostId, shardId, replicaId)?.commit ?? 0;
 }
 
-interface LeadershipProof {
+interface MemberStatus {
   readonly member: MemberFacts;
   readonly state: "here" | "lost" | "unsure";
   readonly why: string;
@@ -168,18 +168,19 @@ interface LeadershipProof {
   readonly lost?: LostMember;
 }
 
-function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): LeadershipProof {
+function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): MemberStatus {
   const { replicaId, hostId, role, condition } = member;
   const name = `replica ${replicaId} on ${hostId}`;
-  const unsure = (why: string): LeadershipProof => ({ member, state: "unsure", why: `${name} ${why}` });
-  const lost = (why: string, silent = false): LeadershipProof => {
+  const unsure = (why: string): MemberStatus => ({ member, state: "unsure", why: `${name} ${why}` });
+  const lost = (why: string, silent = false): MemberStatus => {
     return { member, state: "lost", why, lost: { replicaId, hostId, role, why, silent, runs: false } };
   };
   switch (condition) {
     case "running":
     case "unconfirmed":
       return (
-        here(ctx, facts, member) ?? unsure("does not report its last log index: run drumline data shrink on its host")
+        statusIfPresent(ctx, facts, member) ??
+        unsure("does not report its last log index: run drumline data shrink on its host")
       );
     case "stopped":
       return unsure("has its data and is about to be started");
@@ -199,17 +200,17 @@ function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): L
       return lost("the host was removed");
     case "silent":
     case "down":
-      return silence(ctx, hostId, { lost, unsure });
+      return statusOfSilent(ctx, hostId, { lost, unsure });
   }
 }
 
 /** Adds to the standing of a lost member what its host has answered, and what the other members know. */
-function asked(ctx: PlanContext, shard: ShardRecord, standing: LeadershipProof): LeadershipProof {
-  const { member, lost } = standing;
+function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
+  const { member, lost } = status;
   const apiProbe = ctx.host(member.hostId)?.apiProbe;
-  if (lost === undefined || apiProbe === undefined) return standing;
-  const found = (text: string, runs: boolean): LeadershipProof => {
-    return { ...standing, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
+  if (lost === undefined || apiProbe === undefined) return status;
+  const found = (text: string, runs: boolean): MemberStatus => {
+    return { ...status, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
   };
   if (answeredReplica(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
   if (isFollowed(ctx, shard, member)) return found("but the replica leads a member that reports", true);
@@ -228,7 +229,7 @@ function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   return "";
 }
 
-function here(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): LeadershipProof | undefined {
+function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): MemberStatus | undefined {
   const { replicaId, hostId, role } = member;
   if (role === "witness") return { member, state: "here", why: "" };
   const info = ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId);
@@ -243,11 +244,11 @@ function here(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): Lea
  * Without a leader no second source can confirm that a silent host is down. The operator who orders the recovery
  * confirms that the host is lost.
  */
-function silence(
+function statusOfSilent(
   ctx: PlanContext,
   hostId: HostId,
-  say: { lost: (why: string, silent: boolean) => LeadershipProof; unsure: (why: string) => LeadershipProof },
-): LeadershipProof {
+  say: { lost: (why: string, silent: boolean) => MemberStatus; unsure: (why: string) => MemberStatus },
+): MemberStatus {
   const host = ctx.host(hostId);
   if (host === undefined) return say.lost("no such host is registered", true);
   const seconds = Math.round(host.ageMs / 1_000);

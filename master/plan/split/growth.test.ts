@@ -6,7 +6,7 @@ import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { Command } from "../../db/index.js";
 import type { ReportView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { forecastGrowth, orderHalving, type PlanView, plan } from "../index.js";
+import { forecastGrowth, type PlanView, plan, planRequestedSplit } from "../index.js";
 import { waitsText } from "../wait-text.js";
 import { whyNoCapacity } from "./capacity.js";
 
@@ -145,7 +145,7 @@ test("an operator may request a second split on the same hosts, if they have cap
   assert.equal(g.step(), "beginSplit");
   const { keyspaces, splits } = g.world.state;
   const keyspace = [...keyspaces.values()].find(({ ranges }) => !splits.has(ranges[0]?.shardId ?? 0)) ?? assert.fail();
-  const order = () => orderHalving(g.seen(), { keyspace, shardId: keyspace.ranges[0]?.shardId ?? 0, reason: "" });
+  const order = () => planRequestedSplit(g.seen(), { keyspace, shardId: keyspace.ranges[0]?.shardId ?? 0, reason: "" });
   assert.match(order().lines.join(), /warning: h1 is splitting shard \d, so both pauses get longer/);
   g.load = { diskSizeBytes: 1e12, diskFreeBytes: 2.5 * MB };
   assert.throws(order, /of free disk space/);

@@ -14,11 +14,11 @@ import { expectedPauseMs, secondsText } from "./pause.js";
 import {
   keyspaceObstacle,
   longPause,
-  type OrderedSplit,
-  orderSplit,
   type PlannedSplit,
   pauseObjection,
   planSplit,
+  planSplitOrThrow,
+  type RequestedSplit,
   refusalOf,
   type SplitRefusal,
   type SplitWish,
@@ -66,8 +66,8 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
 }
 
 /** An operator's split of one shard, in half. Throws what keeps it from beginning. */
-export function orderHalving(view: PlanView, wish: SplitWish): OrderedSplit {
-  return orderSplit(contextOf(view), wish);
+export function planRequestedSplit(view: PlanView, wish: SplitWish): RequestedSplit {
+  return planSplitOrThrow(contextOf(view), wish);
 }
 
 export interface GrowthForecast {

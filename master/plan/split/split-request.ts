@@ -47,7 +47,7 @@ export interface PlannedSplit {
   readonly cautions: readonly SplitObstacle[];
 }
 
-export interface OrderedSplit extends Omit<PlannedSplit, "cautions"> {
+export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
   /** The cautions. They are part of `lines`, too. */
   readonly warnings: readonly string[];
   /** Why the split needs the consent of an operator. Empty if no consent is needed. */
@@ -111,7 +111,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
 }
 
 /** Like `planSplit`, but throws the obstacle. */
-export function orderSplit(ctx: PlanContext, wish: SplitWish): OrderedSplit {
+export function planSplitOrThrow(ctx: PlanContext, wish: SplitWish): RequestedSplit {
   const planned = planSplit(ctx, wish);
   if ("kind" in planned) {
     const { code, text } = refusalOf(planned);

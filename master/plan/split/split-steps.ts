@@ -34,7 +34,7 @@ import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /** The parts of `pauseMaxMs` for the outbox to become empty, and for non-voting members that are late. */
 const SEAL_SHARE = 1 / 3;
-const READERS_SHARE = 1 / 10;
+const NON_VOTING_SHARE = 1 / 10;
 /** A split does not wait for a member that its leader has not heard for so long. */
 const SILENT_MS = 3_000;
 
@@ -64,7 +64,7 @@ export function continueSplit(
   const leader = ctx.current.leaderOf(shard.shardId);
   if (!isInSplit(ctx, shard.shardId, leader)) return undefined;
   const split = db.splits.get(shard.shardId);
-  if (split === undefined || !isSplitOpen(split)) return repeatOrder(ctx, shard, leader);
+  if (split === undefined || !isSplitOpen(split)) return reconcileSplit(ctx, shard, leader);
   if (split.stage === "aborted") return undo(ctx, shard, split);
   const operation = db.operations.get(split.splitId);
   const into = split.children.map(({ shardId }) => shardId).join(" and ");
@@ -127,7 +127,7 @@ function whyAbort({ ctx, split }: Running, facts: ShardFacts | undefined, { acti
 
 function freeze({ ctx, shard, split, doing }: Running): Outcome {
   const { shardId, splitId } = split;
-  const request = order(ctx, shard, { kind: "freeze", splitId });
+  const request = splitRequest(ctx, shard, { kind: "freeze", splitId });
   const kind = hasReported(ctx, shardId, splitId, "draining") ? "messages" : "freeze";
   return asking(ctx, [request], doing, { kind: "splitPrepare", awaits: { kind } });
 }
@@ -144,9 +144,9 @@ function createChildren(running: Running): Outcome {
   const needed = missing.find(({ votes }) => votes);
   const leaderless = split.children.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   if (needed === undefined && leaderless === undefined) {
-    const readersMs = split.pauseMaxMs * READERS_SHARE;
+    const nonVotingMs = split.pauseMaxMs * NON_VOTING_SHARE;
     const timers = ctx.memory.shard(split.shardId);
-    if (missing.length === 0 || timers.hasLasted("splitAwaitsReaders", readersMs, split.splitId))
+    if (missing.length === 0 || timers.hasLasted("splitAwaitsReaders", nonVotingMs, split.splitId))
       return publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
@@ -211,10 +211,10 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome 
   return acting(commit(shardId, command, "both new shards have their members and a leader"), doing);
 }
 
-/** Each child is thawed in its own pass, by `repeatOrder`. */
+/** Each child is thawed in its own pass, by `reconcileSplit`. */
 function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
-    return asking(ctx, [retireOrder(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
+    return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
   }
   const isThere = ({ shardId }: SplitChild): boolean => ctx.view.db.shards.get(shardId)?.tombstone === false;
   const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
@@ -228,7 +228,10 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome
   const { splitId } = split;
   const doing = `operation ${splitId} split was aborted: thawing the shard`;
   if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
-  return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], doing, { kind: "splitEnd", awaits: "thaw" });
+  return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], doing, {
+    kind: "splitEnd",
+    awaits: "thaw",
+  });
 }
 
 function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): Outcome {
@@ -240,19 +243,19 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
  * For a shard that is not as shard 0 says: a child that was just published, a shard that has lost an order in a
  * recovery, or one whose split the masters have lost in theirs.
  */
-function repeatOrder(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
+function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
   const { db } = ctx.view;
   const { shardId } = shard;
   const report = leader?.info.split ?? { splitId: 0, phase: "open" };
   const { splitId, phase } = report;
   const retirement = retirementOf(db, shardId);
-  if (retirement !== undefined) return asking(ctx, [retireOrder(ctx, shard, retirement)], "retiring the shard");
+  if (retirement !== undefined) return asking(ctx, [retireRequest(ctx, shard, retirement)], "retiring the shard");
   if (phase === "retired") return adoptSplit(ctx, shard, report);
   const mayThaw =
     phase === "born"
       ? isPublishedChild(db, shardId)
       : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasNeverPublished(ctx, shard, splitId);
-  if (mayThaw) return asking(ctx, [order(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
+  if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
   return waiting("", {
     kind: "unknownSplit",
     state: { kind: phase === "born" ? "frozenChild" : "frozenParent", splitId },
@@ -265,17 +268,17 @@ function isPublishedChild(db: MasterView, shardId: ShardId): boolean {
   return slotsByShard(db.keyspaces).has(shardId) || [...db.splits.values()].some(isParent);
 }
 
-function retireOrder(ctx: PlanContext, shard: ShardRecord, { splitId, children }: SplitRecord) {
+function retireRequest(ctx: PlanContext, shard: ShardRecord, { splitId, children }: SplitRecord) {
   const halves = children.map(({ shardId, firstSlot }) => ({ shardId, firstSlot }));
-  return order(ctx, shard, { kind: "retire", splitId, children: halves });
+  return splitRequest(ctx, shard, { kind: "retire", splitId, children: halves });
 }
 
-type Order<Action = Extract<HostAction, { readonly kind: "freeze" | "thaw" | "retire" }>> = Action extends unknown
+type SplitAction<Action = Extract<HostAction, { readonly kind: "freeze" | "thaw" | "retire" }>> = Action extends unknown
   ? Omit<Action, "replicaId">
   : never;
 
 /** Goes to the host of the leader; undefined while there is none. */
-function order(ctx: PlanContext, shard: ShardRecord, given: Order): PlannedAction | undefined {
+function splitRequest(ctx: PlanContext, shard: ShardRecord, given: SplitAction): PlannedAction | undefined {
   const leader = ctx.current.leaderOf(shard.shardId);
   if (leader === undefined) return undefined;
   const { hostId, info } = leader;

@@ -104,8 +104,12 @@ class Planner {
     const fence = { masterLineage: 0, masterTerm: 1, observeOnly: "", balanceUntilMs: Number.POSITIVE_INFINITY };
     const seen = { db: this.#state.view(), detector: this.#detector.view(), reports: this.#reports };
     const view = { ...seen, ...fence, config: this.#config, memory: this.#memory, refusals: new Map(), wallClockMs };
-    const look = this.#dirtyShards.look(view, this.#reports.takeChanged());
-    const slices = planSliced({ ...view, look, waiting: this.#dirtyShards.waiting }, view.detector.effectiveMs, 1);
+    const shardsToCheck = this.#dirtyShards.shardsToCheck(view, this.#reports.takeChanged());
+    const slices = planSliced(
+      { ...view, shardsToCheck, waiting: this.#dirtyShards.waiting },
+      view.detector.effectiveMs,
+      1,
+    );
     for (;;) {
       const slice = slices.next();
       const endMs = performance.now();

@@ -204,9 +204,9 @@ export class World extends WorldModel {
   #plan(): Plan {
     const master = this.master();
     const view = this.view();
-    const look = master.dirtyShards.look(view, master.reports.takeChanged());
+    const shardsToCheck = master.dirtyShards.shardsToCheck(view, master.reports.takeChanged());
     const { waiting } = master.dirtyShards;
-    const decided = plan({ ...view, look, waiting }, view.detector.effectiveMs, 7);
+    const decided = plan({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, 7);
     master.dirtyShards.settle(decided);
     // The live loop checks only changed shards, and must reach the same plan as a check of all. Only in a long backlog
     // may it notice a timeout a few passes later.
